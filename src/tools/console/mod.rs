@@ -7,6 +7,7 @@ pub mod consumer;
 pub mod producer;
 mod schemas;
 mod shutdown;
+pub mod stdin;
 mod telemetry;
 
 use std::fmt::Display;

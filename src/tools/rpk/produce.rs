@@ -1,6 +1,6 @@
 //! `rpk topic produce`, on the console producer.
 
-use std::io;
+use std::io::Read;
 
 use clap::Parser;
 use jiff::SignedDuration;
@@ -11,8 +11,8 @@ use super::format::{OutputFormat, PlacedRecord};
 use super::input::{Input, InputFormat, InputRecord};
 use super::topic;
 use crate::client::properties::ClientProperties;
-use crate::client::transport::is_readable;
 use crate::console::producer::{ParsedRecord, Producer};
+use crate::console::stdin::PollingStdin;
 use crate::console::{IDLE_TICK, ShutdownSignal};
 use crate::{Output, ToolError, ToolResult, ensure};
 
@@ -117,9 +117,9 @@ fn send_input(options: &ProduceOptions, connection: &Connection, out: &mut Outpu
     let shutdown = &ShutdownSignal::watch()?;
     let mut producer =
         Producer::with_receipts(&connection.bootstrap(), &properties, &options.topic, shutdown)?;
-    let mut buffer = Vec::new();
+    let (mut stdin, mut buffer) = (PollingStdin::start()?, Vec::new());
     loop {
-        let has_ended = read_more(&mut buffer, shutdown)? == 0;
+        let has_ended = read_more(&mut stdin, &mut buffer, shutdown)? == 0;
         let mut input = Input { rest: &buffer, has_ended };
         let reading = std::iter::from_fn(|| format.read(&mut input).transpose())
             .try_for_each(|record| options.enqueue(&record?, &mut producer));
@@ -139,14 +139,19 @@ fn send_input(options: &ProduceOptions, connection: &Connection, out: &mut Outpu
 }
 
 /// Waits for standard input, and returns the number of new bytes.
-fn read_more(buffer: &mut Vec<u8>, shutdown: &ShutdownSignal) -> ToolResult<usize> {
+fn read_more(
+    stdin: &mut PollingStdin,
+    buffer: &mut Vec<u8>,
+    shutdown: &ShutdownSignal,
+) -> ToolResult<usize> {
     shutdown.check()?;
-    while !is_readable(&io::stdin(), IDLE_TICK) {
+    while !stdin.is_readable(IDLE_TICK) {
         shutdown.check()?;
     }
     let start = buffer.len();
     buffer.resize(start + READ_BYTES, 0);
-    let count = rustix::io::read(io::stdin(), &mut buffer[start..])
+    let count = stdin
+        .read(&mut buffer[start..])
         .map_err(|error| ToolError::message(format!("record read error: {error}")))?;
     buffer.truncate(start + count);
     Ok(count)

@@ -19,10 +19,10 @@ use ottla_schema::SchemaType;
 
 use super::schemas::{RecordEncoder, Side};
 use super::shutdown::ShutdownSignal;
+use super::stdin::PollingStdin;
 use super::telemetry::Telemetry;
 use super::{IDLE_TICK, timeout_exception};
 use crate::client::properties::ClientProperties;
-use crate::client::transport::is_readable;
 use crate::output::log;
 use crate::{Exception, Output, ToolError, ToolResult};
 use options::ProducerOptions;
@@ -60,15 +60,13 @@ fn run(options: ProducerOptions, out: &mut Output) -> ToolResult {
     result.and(producer.flush()).and(shutdown.check())
 }
 
-/// Standard input that does not block, so that batches are sent and signals handled while it pauses.
-struct PollingStdin<'a>(&'a ShutdownSignal);
+/// Standard input that pauses at a signal, which a line without an end would otherwise hide.
+struct InterruptibleStdin<'a>(PollingStdin, &'a ShutdownSignal);
 
-impl Read for PollingStdin<'_> {
+impl Read for InterruptibleStdin<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if !is_readable(&io::stdin(), Duration::ZERO) || self.0.check().is_err() {
-            return Err(ErrorKind::WouldBlock.into());
-        }
-        Ok(rustix::io::read(io::stdin(), buffer)?)
+        self.1.check().map_err(|_| ErrorKind::WouldBlock)?;
+        self.0.read(buffer)
     }
 }
 
@@ -102,7 +100,8 @@ impl<'a> Producer<'a> {
 
     fn send_lines(&mut self, parser: &mut LineParser, out: &mut Output) -> ToolResult {
         let has_prompt = io::stdin().is_terminal() && io::stdout().is_terminal();
-        let input = BufReader::with_capacity(READ_BYTES, PollingStdin(self.shutdown));
+        let stdin = InterruptibleStdin(PollingStdin::start()?, self.shutdown);
+        let input = BufReader::with_capacity(READ_BYTES, stdin);
         let margin = if self.encoder.is_some() { JSON_MARGIN_BYTES } else { READ_BYTES };
         let bytes_max = self.sender.settings.record_bytes_max().saturating_add(margin);
         let mut lines = LineReader::new(input, bytes_max);
@@ -117,7 +116,9 @@ impl<'a> Producer<'a> {
                     Ok(Some(line)) => break line,
                     Ok(None) => return Ok(()),
                     Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                    Err(error) if error.kind() == ErrorKind::WouldBlock => self.await_input()?,
+                    Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                        self.await_input(&mut lines.input.get_mut().0)?
+                    }
                     Err(error) => return Err(ToolError::exception("java.io.IOException", error)),
                 }
             };
@@ -141,12 +142,12 @@ impl<'a> Producer<'a> {
     }
 
     /// A metadata request may create the topic, so the sender does not run before the first record.
-    fn await_input(&mut self) -> ToolResult {
+    fn await_input(&mut self, stdin: &mut PollingStdin) -> ToolResult {
         let is_busy = self.sender.buffered_bytes > 0;
         if is_busy {
             self.run_sender(self.sender.settings.linger)?;
         }
-        is_readable(&io::stdin(), if is_busy { BUSY_TICK } else { IDLE_TICK });
+        stdin.is_readable(if is_busy { BUSY_TICK } else { IDLE_TICK });
         Ok(())
     }
 

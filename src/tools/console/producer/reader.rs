@@ -12,7 +12,7 @@ use crate::{Exception, ToolError, ToolResult};
 
 /// Splits input where Java's `readLine` does: at LF, CR and CRLF.
 pub struct LineReader<R> {
-    input: R,
+    pub input: R,
     bytes_max: usize,
     line: Line,
     follows_return: bool,
