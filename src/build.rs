@@ -17,9 +17,20 @@ const REPOSITORY_VARIABLES: [&str; 5] =
 
 fn main() {
     SOURCES.iter().for_each(watch);
+    enlarge_main_stack();
     let commit = given_commit().or_else(packed_commit).or_else(checked_out_commit);
     // `cargo run` passes the variable on, and the broker takes any `OTTLA_*` for a setting.
     println!("cargo::rustc-env=BUILD_NAME={}", commit.unwrap_or_else(source_hash));
+}
+
+/// The main thread gets 8 MiB on Unix, and on Windows what the linker is told.
+fn enlarge_main_stack() {
+    const STACK_BYTES: usize = 8 << 20;
+    match env::var("TARGET").unwrap_or_default().split_once("-windows-") {
+        Some((_, "msvc")) => println!("cargo::rustc-link-arg-bins=/STACK:{STACK_BYTES}"),
+        Some(_) => println!("cargo::rustc-link-arg-bins=-Wl,--stack,{STACK_BYTES}"),
+        None => {}
+    }
 }
 
 /// With a path that does not exist, Cargo would run the script at every build.

@@ -256,6 +256,7 @@ fn an_endless_configuration_file_is_rejected() {
     }
 }
 
+#[cfg(unix)]
 #[test]
 fn a_variable_of_ours_that_is_not_utf8_is_named() {
     use std::os::unix::ffi::OsStringExt;
@@ -266,6 +267,7 @@ fn a_variable_of_ours_that_is_not_utf8_is_named() {
     assert_eq!(options.notices.non_utf8_variables, ["KAFKA_LOG_DIRS"]);
 }
 
+#[cfg(unix)]
 #[test]
 fn a_variable_of_access_that_is_not_utf8_is_not_dropped() {
     use std::os::unix::ffi::OsStringExt;

@@ -363,6 +363,7 @@ mod tests {
     }
 
     /// Uses `/proc`, whose file system cannot report what is cached.
+    #[cfg(target_os = "linux")]
     #[test]
     fn cold_records_are_prefetched_off_the_runtime_thread() {
         let mut builder = tokio::runtime::Builder::new_current_thread();

@@ -1,7 +1,6 @@
 //! The main job, on the real binary: produce, consume in a group, `kill -9`, and start again.
 
 use std::ops::Range;
-use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 
 use crate::common::run_tool;
@@ -21,7 +20,9 @@ impl Broker {
 
     fn kill(mut self) {
         self.process.0.kill().unwrap();
-        assert_eq!(self.process.0.wait().unwrap().signal(), Some(9));
+        let status = self.process.0.wait().unwrap();
+        // A signal leaves no code, and on Windows a kill leaves 1.
+        assert_eq!(status.code(), cfg!(windows).then_some(1));
     }
 
     fn produce(&self, numbers: Range<usize>) {

@@ -6,7 +6,6 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use crate::common::leaders;
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 /// A process of the binary, whose temporary directory is `dir`. Dropping it kills it.
@@ -21,7 +20,11 @@ impl Process {
         let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
         command.envs(variables.iter().copied());
         command.args(arguments.split_whitespace()).env("TMPDIR", dir).current_dir(dir);
-        command.stdin(Stdio::piped());
+        // Windows has no SIGTERM, and another name for the temporary directory.
+        if cfg!(windows) && !arguments.contains("--stop-with-stdin") {
+            command.arg("--stop-with-stdin");
+        }
+        command.env("TMP", dir).stdin(Stdio::piped());
         Self(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap())
     }
 
@@ -35,7 +38,13 @@ impl Process {
 
     /// Sends SIGTERM, expects a successful exit, and returns the log.
     pub fn terminate(mut self) -> String {
-        kill_process(Pid::from_child(&self.0), Signal::TERM).unwrap();
+        #[cfg(unix)]
+        {
+            use rustix::process::{Pid, Signal, kill_process};
+            kill_process(Pid::from_child(&self.0), Signal::TERM).unwrap();
+        }
+        #[cfg(windows)]
+        drop(self.0.stdin.take());
         let log = self.log();
         assert!(self.0.wait().unwrap().success(), "{log}");
         log

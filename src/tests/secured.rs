@@ -1,6 +1,7 @@
 //! The switches `--sasl` and `--tls auto`, with the console and admin tools (through
 //! `ottla tools`) and the health check as clients.
 
+#[cfg(unix)]
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
@@ -23,6 +24,7 @@ fn a_client_works_with_the_ready_made_settings_also_after_a_restart() {
     let first = builder.clone().start().unwrap();
     let [settings, authority] =
         ["client.properties", "ca.pem"].map(|name| first.security_dir().unwrap().join(name));
+    #[cfg(unix)]
     assert_eq!(settings.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     let trusted = std::fs::read(&authority).unwrap();
     let option = format!("--topic orders --command-config {}", settings.display());
@@ -36,6 +38,7 @@ fn a_client_works_with_the_ready_made_settings_also_after_a_restart() {
     assert_eq!(run_tool(second.address(), &consume, ""), "one\n");
 }
 
+#[cfg(unix)]
 #[test]
 fn a_temporary_directory_is_the_owners_alone() {
     let builder = EmbeddedBroker::builder().tls_auto();

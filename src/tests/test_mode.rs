@@ -2,8 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::os::unix::fs::MetadataExt;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use crate::common::run_tool;
 use crate::local_cluster::{Process, http};
@@ -29,8 +28,10 @@ fn end_offsets(ready: &Value, time: &str) -> String {
     run_tool(ready["bootstrap"].as_str().unwrap(), &arguments, "").trim().to_owned()
 }
 
+#[cfg(unix)]
 #[test]
 fn an_empty_stdin_that_does_not_block_has_not_ended() {
+    use std::process::Stdio;
     let (reader, writer) = std::io::pipe().unwrap();
     rustix::io::ioctl_fionbio(&reader, true).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
@@ -88,7 +89,7 @@ fn a_broker_without_the_switch_copies_no_segment_that_has_hard_links() {
     process.terminate();
     std::fs::hard_link(&segment, dir.path().join("backup")).unwrap();
     Process::spawn("--port 0", dir.path()).ready_line();
-    assert_eq!(std::fs::metadata(segment).unwrap().nlink(), 2);
+    assert!(ottla_base::env::Files::Real.is_shared(&segment).unwrap());
 }
 
 #[test]

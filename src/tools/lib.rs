@@ -51,6 +51,7 @@ mod reassign;
 mod rebalance;
 mod rpk;
 mod run_class;
+#[cfg_attr(windows, path = "server_stop_windows.rs")]
 mod server_stop;
 mod storage;
 mod table;
@@ -77,7 +78,7 @@ pub fn dispatch(command_line: &[OsString]) -> Option<ExitCode> {
     let (program, arguments) = command_line.split_first()?;
     let program = Path::new(program).file_name()?.to_string_lossy();
     let mut out = Output::stdout();
-    let result = match (Tool::for_script(&program), arguments) {
+    let result = match (Tool::for_script(program.trim_end_matches(".exe")), arguments) {
         (Some(tool), _) => run(tool, arguments, &mut out)?,
         (None, [word]) if word == "tools" => Err(ToolError::Message(help())),
         (None, [word, name, arguments @ ..]) if word == "tools" => {

@@ -2,9 +2,6 @@
 
 use std::fmt::{Arguments, Display};
 use std::io::{self, BufWriter, Write};
-use std::os::fd::AsFd;
-
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::{ToolError, ToolResult};
 
@@ -70,11 +67,19 @@ impl Output {
 }
 
 /// How much can be written to `sink` now without waiting for its reader.
-pub fn room_bytes(sink: &impl AsFd) -> usize {
+#[cfg(unix)]
+pub fn room_bytes(sink: &impl std::os::fd::AsFd) -> usize {
+    use rustix::event::{PollFd, PollFlags, Timespec, poll};
     match poll(&mut [PollFd::new(sink, PollFlags::OUT)], Some(&Timespec::default())) {
         Ok(1..) => PIPE_ROOM_BYTES,
         _ => 0,
     }
+}
+
+/// Windows cannot poll a pipe, so a write may wait for the reader there.
+#[cfg(windows)]
+pub fn room_bytes(_: &io::Stdout) -> usize {
+    PIPE_ROOM_BYTES
 }
 
 /// Prints a line to stderr. Unlike `eprintln!`, it does not panic on a broken pipe.
@@ -87,7 +92,7 @@ pub fn log(level: &str, message: impl Display) {
     warn(format!("[{}] {level} {message}", jiff::ZonedDateTime::now().strftime("%F %T,%3f")));
 }
 
-#[cfg(test)]
+#[cfg(all(test, unix))]
 mod tests {
     use super::*;
 

@@ -7,13 +7,10 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::os::fd::AsFd;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use rustix::event::{PollFd, PollFlags, poll};
-use rustix::io::Errno;
-
+use super::os::{OutputStream, write_all};
 use crate::common::lock;
 
 const QUEUE_BYTES_MAX: usize = 1 << 20;
@@ -69,12 +66,12 @@ impl BackgroundWriter {
     /// dropped. Anything that it writes appears at the position of the gap.
     pub fn new(
         name: &str,
-        stream: impl AsFd + Send + 'static,
+        mut stream: impl OutputStream + Send + 'static,
         report_dropped: impl Fn(u64) + Send + 'static,
     ) -> io::Result<Self> {
         let channel = Arc::new(LineChannel::default());
         let thread_channel = channel.clone();
-        let run = move || thread_channel.run_writer(&stream, &report_dropped);
+        let run = move || thread_channel.run_writer(&mut stream, &report_dropped);
         let builder = std::thread::Builder::new().name(name.to_owned()).stack_size(256 << 10);
         builder.spawn(run).map(|_| Self(channel))
     }
@@ -134,7 +131,7 @@ impl LineChannel {
     }
 
     /// The main loop of the writer thread.
-    fn run_writer(&self, stream: &impl AsFd, report_dropped: &impl Fn(u64)) {
+    fn run_writer(&self, stream: &mut impl OutputStream, report_dropped: &impl Fn(u64)) {
         let mut bytes = Vec::new();
         let mut failed_lines = 0;
         loop {
@@ -182,25 +179,6 @@ impl LineChannel {
         }
         lines
     }
-}
-
-fn write_all(stream: &impl AsFd, mut bytes: &[u8]) -> Result<(), Errno> {
-    while !bytes.is_empty() {
-        match rustix::io::write(stream, bytes) {
-            Ok(count) => bytes = &bytes[count..],
-            Err(Errno::INTR) => {}
-            // Another process that shares the stream may have made it non-blocking.
-            Err(Errno::AGAIN) => {
-                let mut writable = [PollFd::new(stream, PollFlags::OUT)];
-                match poll(&mut writable, None) {
-                    Ok(_) | Err(Errno::INTR) => {}
-                    Err(error) => return Err(error),
-                }
-            }
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

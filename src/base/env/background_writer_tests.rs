@@ -1,6 +1,6 @@
 //! Tests of [`BackgroundWriter`] over real pipes.
 
-use std::io::{PipeReader, Read, Write, pipe};
+use std::io::{PipeReader, Read, pipe};
 use std::sync::mpsc;
 
 use super::*;
@@ -14,7 +14,7 @@ fn piped_writer() -> (BackgroundWriter, PipeReader) {
 }
 
 /// Creates a writer that reports dropped lines to its own stream, as the broker's logger does.
-fn writer_to(stream: impl AsFd + Send + 'static) -> BackgroundWriter {
+fn writer_to(stream: impl OutputStream + Send + 'static) -> BackgroundWriter {
     let (sender, receiver) = mpsc::channel::<BackgroundWriter>();
     let writer = BackgroundWriter::new("writer", stream, move |dropped| {
         let writer = receiver.recv().unwrap();
@@ -97,6 +97,7 @@ fn stalled_reader_does_not_block_callers_and_the_gap_is_reported_in_place() {
     assert_eq!(read_until(&mut reader, "after"), ["after"]);
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn closed_pipe_or_full_disk_does_not_block_callers() {
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
@@ -110,8 +111,10 @@ fn closed_pipe_or_full_disk_does_not_block_callers() {
     }
 }
 
+#[cfg(unix)]
 #[test]
 fn nonblocking_stream_loses_no_lines() {
+    use std::io::Write;
     let (mut reader, pipe_writer) = pipe().unwrap();
     let flags = rustix::fs::fcntl_getfl(&pipe_writer).unwrap();
     rustix::fs::fcntl_setfl(&pipe_writer, flags | rustix::fs::OFlags::NONBLOCK).unwrap();

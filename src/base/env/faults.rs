@@ -74,7 +74,7 @@ impl FaultInjector {
         }
         let Some(index) = due else { return Ok(()) };
         self.hit_count += 1;
-        let error = io::Error::from_raw_os_error(self.pending[index].errno);
+        let error = super::os::simulated_error(self.pending[index].errno);
         self.pending[index].calls_to_fail -= 1;
         self.pending.retain(|fault| fault.calls_to_fail > 0);
         Err(error)

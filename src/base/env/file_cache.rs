@@ -9,9 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use rustix::io::Errno;
 
-use super::{Disk, File, Tasks, platform};
+use super::{Disk, File, Tasks, is_unreadable, os, platform};
 use crate::common::{SHARDS, Sharded};
 
 /// The distance between two probes of [`File::is_cached`]. Each is a system call, and the kernel
@@ -20,8 +19,6 @@ const PROBE_INTERVAL_BYTES: usize = 512 << 10;
 /// The size of the stack buffer for prefetching. Plain reads trigger readahead in large pages;
 /// prefetching with `fadvise` uses smaller pages and costs three times the CPU.
 const PREFETCH_CHUNK_BYTES: usize = 64 << 10;
-/// The errors of `sendfile` that are the file's and not the socket's.
-const READ_ERRORS: [Errno; 5] = [Errno::IO, Errno::BADMSG, Errno::NXIO, Errno::NODEV, Errno::STALE];
 
 /// An eighth of the memory for copies is divided among the threads, which mostly need no more.
 const LOCAL_COPIES_DIVISOR: usize = 8;
@@ -80,7 +77,10 @@ impl FileSlice {
     pub fn access<T>(&self, read: impl FnOnce(&File) -> io::Result<T>) -> io::Result<T> {
         let Some(source) = &self.source else { return read(&self.file) };
         source.disk().call(|| read(&self.file)).inspect_err(|error| {
-            if Errno::from_io_error(error).is_some_and(|errno| READ_ERRORS.contains(&errno)) {
+            // Other errors of `sendfile` are the socket's.
+            let is_lost =
+                error.raw_os_error().is_some_and(|it| os::LOST_DEVICE_CODES.contains(&it));
+            if is_lost || is_unreadable(error) {
                 source.request_check();
                 source.disk().report_read_error(&source.data_path(), error);
             }

@@ -5,21 +5,21 @@
 
 use std::convert::Infallible;
 use std::fs;
-use std::io::{self, IoSlice, Read};
-use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::fs::{FileExt, OpenOptionsExt, PermissionsExt};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use rustix::fd::BorrowedFd;
+
 use super::files_sim::{SimFile, SimFiles};
+use super::open_files::TrackedFile;
+use super::os::{self, FileExt};
 use super::shortage::{fatal_sync_error, is_resource_shortage};
 use super::tasks::try_map_parallel;
 
 /// The number of concurrent fsyncs in [`Files::sync_many`]. The file system commits concurrent
 /// calls together.
 const SYNC_THREADS: usize = 8;
-/// The maximum number of buffers in one `pwritev`; a batch needs two.
-const PARTS_MAX: usize = 4;
 
 /// The real file system or a simulated one.
 #[derive(Clone, Default)]
@@ -71,6 +71,13 @@ impl Files {
     }
 
     pub fn open(&self, path: &Path, mode: OpenMode) -> io::Result<File> {
+        match self.open_files() {
+            Some(open_files) => open_files.open(self, path, mode).map(File::Tracked),
+            None => self.open_untracked(path, mode),
+        }
+    }
+
+    pub(super) fn open_untracked(&self, path: &Path, mode: OpenMode) -> io::Result<File> {
         if let Self::Sim(sim) = self {
             return sim.open(path, mode).map(File::Sim);
         }
@@ -82,7 +89,7 @@ impl Files {
             OpenMode::Create => options.write(true).create(true).truncate(false),
             OpenMode::CreateNew => options.write(true).create_new(true),
         };
-        options.open(path).map(|file| self.wrap(file))
+        options.open(os::native(path)).map(|file| self.wrap(file))
     }
 
     pub fn skips_syncs(&self) -> bool {
@@ -95,13 +102,13 @@ impl Files {
 
     /// Opens a file of any size, or a pipe, to be read once from its start.
     pub fn open_stream(&self, path: &Path) -> io::Result<Box<dyn Read + Send>> {
-        let Self::Sim(_) = self else { return Ok(Box::new(fs::File::open(path)?)) };
+        let Self::Sim(_) = self else { return os::open_stream(path) };
         Ok(Box::new(io::Cursor::new(self.read(path)?)))
     }
 
     /// Reads a small file completely.
     pub fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
-        let Self::Sim(_) = self else { return fs::read(path) };
+        let Self::Sim(_) = self else { return fs::read(os::native(path)) };
         let file = self.open(path, OpenMode::Read)?;
         let mut content = Vec::new();
         file.read_append(&mut content, 0, file.size_bytes()? as usize)?;
@@ -117,7 +124,7 @@ impl Files {
         match self {
             Self::Sim(_) => content = self.read(path)?,
             Self::Real | Self::Unsynced => {
-                _ = fs::File::open(path)?.take(bytes_max + 1).read_to_end(&mut content)?
+                _ = os::open_stream(path)?.take(bytes_max + 1).read_to_end(&mut content)?
             }
         }
         if content.len() as u64 > bytes_max {
@@ -130,7 +137,7 @@ impl Files {
     /// Like [`Files::read_bounded`], for a path that a client may have named. It refuses pipes and
     /// devices, on which a read could wait forever.
     pub fn read_regular(&self, path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
-        if !matches!(self, Self::Sim(_)) && !fs::metadata(path)?.is_file() {
+        if !matches!(self, Self::Sim(_)) && !fs::metadata(os::native(path))?.is_file() {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "it is not a regular file"));
         }
         self.read_bounded(path, bytes_max)
@@ -150,8 +157,8 @@ impl Files {
         let (Self::Real | Self::Unsynced) = self else { return self.write_atomic(path, content) };
         let temporary = with_suffix(path, ".tmp");
         // A file that is left over would keep its permissions, and whoever has it open.
-        if_found(fs::remove_file(&temporary))?;
-        let file = fs::File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
+        if_found(self.remove_file(&temporary))?;
+        let file = os::create_private(&temporary)?;
         self.fill_and_rename(&self.wrap(file), content, &temporary, path)
     }
 
@@ -171,15 +178,12 @@ impl Files {
     /// Takes all permissions on a file or directory from everybody but its owner.
     pub fn restrict_to_owner(&self, path: &Path) -> io::Result<()> {
         let (Self::Real | Self::Unsynced) = self else { return Ok(()) };
-        match fs::metadata(path)?.permissions().mode() {
-            mode if mode & 0o077 == 0 => Ok(()),
-            mode => fs::set_permissions(path, fs::Permissions::from_mode(mode & !0o077)),
-        }
+        os::restrict_to_owner(path)
     }
 
     /// Writes a whole file without syncing it, so a crash may lose it.
     pub fn write(&self, path: &Path, content: &[u8]) -> io::Result<()> {
-        let Self::Sim(_) = self else { return fs::write(path, content) };
+        let Self::Sim(_) = self else { return fs::write(os::native(path), content) };
         let file = self.open(path, OpenMode::Create)?;
         file.set_len(0)?;
         file.write_all_at(&[content], 0)
@@ -187,7 +191,7 @@ impl Files {
 
     pub fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         match self {
-            Self::Real | Self::Unsynced => fs::create_dir_all(dir),
+            Self::Real | Self::Unsynced => fs::create_dir_all(os::native(dir)),
             Self::Sim(sim) => sim.create_dir_all(dir),
         }
     }
@@ -195,30 +199,29 @@ impl Files {
     /// Like [`Files::create_dir_all`], but at no time can anybody but the owner enter what it creates.
     pub fn create_private_dir(&self, dir: &Path) -> io::Result<()> {
         let (Self::Real | Self::Unsynced) = self else { return self.create_dir_all(dir) };
-        std::os::unix::fs::DirBuilderExt::mode(&mut fs::DirBuilder::new(), 0o700)
-            .recursive(true)
-            .create(dir)
+        os::private_dir_builder().recursive(true).create(os::native(dir))
     }
 
+    /// On Windows, a handle of the file that this replaces is [revoked](super::open_files).
     pub fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        match self {
-            Self::Real | Self::Unsynced => fs::rename(from, to),
+        self.change_entry(Some(from), to, &|| match self {
+            Self::Real | Self::Unsynced => fs::rename(os::native(from), os::native(to)),
             Self::Sim(sim) => sim.rename(from, to),
-        }
+        })
     }
 
     pub fn remove_file(&self, path: &Path) -> io::Result<()> {
-        match self {
-            Self::Real | Self::Unsynced => fs::remove_file(path),
+        self.change_entry(None, path, &|| match self {
+            Self::Real | Self::Unsynced => fs::remove_file(os::native(path)),
             Self::Sim(sim) => sim.remove(path),
-        }
+        })
     }
 
     pub fn remove_dir_all(&self, dir: &Path) -> io::Result<()> {
-        match self {
-            Self::Real | Self::Unsynced => fs::remove_dir_all(dir),
+        self.change_entry(None, dir, &|| match self {
+            Self::Real | Self::Unsynced => fs::remove_dir_all(os::native(dir)),
             Self::Sim(sim) => sim.remove(dir),
-        }
+        })
     }
 
     /// Makes `path` absolute. The file need not exist.
@@ -227,7 +230,7 @@ impl Files {
     /// Fails if the working directory cannot be determined.
     pub fn absolute(&self, path: &Path) -> io::Result<PathBuf> {
         match self {
-            Self::Real | Self::Unsynced => std::path::absolute(path),
+            Self::Real | Self::Unsynced => os::absolute(path),
             Self::Sim(_) => Ok(Path::new("/").join(path)),
         }
     }
@@ -239,15 +242,13 @@ impl Files {
                 .list(path)
                 .map(|_| DiskSpace { total_bytes: 1 << 40, usable_bytes: 1 << 39 });
         }
-        let stats = rustix::fs::statvfs(path)?;
-        let bytes = |blocks: u64| blocks.saturating_mul(stats.f_frsize);
-        Ok(DiskSpace { total_bytes: bytes(stats.f_blocks), usable_bytes: bytes(stats.f_bavail) })
+        os::disk_space(path)
     }
 
     /// An error says nothing about the file. A path that leads through a regular file does not exist.
     pub fn try_exists(&self, path: &Path) -> io::Result<bool> {
         let result = match self {
-            Self::Real | Self::Unsynced => fs::metadata(path).map(drop),
+            Self::Real | Self::Unsynced => fs::metadata(os::native(path)).map(drop),
             Self::Sim(sim) => sim.stat(path),
         };
         match result {
@@ -266,7 +267,7 @@ impl Files {
     /// error the kernel may have dropped the changes.
     pub fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let try_once = || match self {
-            Self::Real => fs::File::open(dir)?.sync_all().map_err(fatal_sync_error),
+            Self::Real => os::sync_dir(dir),
             Self::Unsynced => Ok(()),
             Self::Sim(sim) => sim.sync_dir(dir),
         };
@@ -284,7 +285,9 @@ impl Files {
 
     pub fn file_size(&self, path: &Path) -> io::Result<u64> {
         match self {
-            Self::Real | Self::Unsynced => fs::metadata(path).map(|metadata| metadata.len()),
+            Self::Real | Self::Unsynced => {
+                fs::metadata(os::native(path)).map(|metadata| metadata.len())
+            }
             Self::Sim(sim) => sim.file_size(path),
         }
     }
@@ -292,7 +295,7 @@ impl Files {
     /// The modification time in milliseconds since the Unix epoch, or `None` if it is not recorded.
     pub fn modified_ms(&self, path: &Path) -> io::Result<Option<i64>> {
         let modified = match self {
-            Self::Real | Self::Unsynced => fs::metadata(path)?.modified()?,
+            Self::Real | Self::Unsynced => fs::metadata(os::native(path))?.modified()?,
             Self::Sim(sim) => return sim.modified_ms(path),
         };
         let since_epoch = modified.duration_since(std::time::UNIX_EPOCH);
@@ -358,6 +361,8 @@ pub enum File {
     Real(fs::File),
     Unsynced(fs::File),
     Sim(SimFile),
+    /// One of the others, where Windows' rules hold.
+    Tracked(TrackedFile),
 }
 
 impl File {
@@ -372,6 +377,7 @@ impl File {
                 count if count == buffer.len() => Ok(()),
                 _ => Err(io::Error::from(io::ErrorKind::UnexpectedEof)),
             },
+            Self::Tracked(file) => file.with(|file| file.read_exact_at(buffer, position)),
         }
     }
 
@@ -380,6 +386,7 @@ impl File {
         let file = match self {
             Self::Real(file) | Self::Unsynced(file) => file,
             Self::Sim(file) => return file.read_at(buffer, position),
+            Self::Tracked(file) => return file.with(|file| file.read_at(buffer, position)),
         };
         let mut filled = 0;
         while filled < buffer.len() {
@@ -409,11 +416,10 @@ impl File {
         out.try_reserve_exact(count).map_err(|_| io::Error::from(io::ErrorKind::OutOfMemory))?;
         while out.len() < end {
             let next = position + (out.len() - original_len) as u64;
-            let spare = rustix::buffer::spare_capacity(out);
-            let result = match rustix::io::pread(file, spare, next) {
+            let result = match os::read_into_spare(file, out, next) {
                 Ok(0) => Err(io::Error::from(io::ErrorKind::UnexpectedEof)),
-                Err(rustix::io::Errno::INTR) | Ok(_) => Ok(()),
-                Err(error) => Err(error.into()),
+                Err(error) if error.kind() != io::ErrorKind::Interrupted => Err(error),
+                _ => Ok(()),
             };
             result.inspect_err(|_| out.truncate(original_len))?;
         }
@@ -427,8 +433,9 @@ impl File {
     /// After an error, the content from `position` on is undefined.
     pub fn write_all_at(&self, parts: &[&[u8]], position: u64) -> io::Result<()> {
         match self {
-            Self::Real(file) | Self::Unsynced(file) => write_vectored(file, parts, position),
+            Self::Real(file) | Self::Unsynced(file) => os::write_vectored(file, parts, position),
             Self::Sim(file) => file.write_all_at(parts, position),
+            Self::Tracked(file) => file.with(|file| file.write_all_at(parts, position)),
         }
     }
 
@@ -436,6 +443,7 @@ impl File {
         match self {
             Self::Real(file) | Self::Unsynced(file) => file.set_len(size_bytes),
             Self::Sim(file) => file.set_len(size_bytes),
+            Self::Tracked(file) => file.with(|file| file.set_len(size_bytes)),
         }
     }
 
@@ -443,6 +451,7 @@ impl File {
         match self {
             Self::Real(file) | Self::Unsynced(file) => file.metadata().map(|m| m.len()),
             Self::Sim(file) => file.size_bytes(),
+            Self::Tracked(file) => file.with(Self::size_bytes),
         }
     }
 
@@ -457,6 +466,7 @@ impl File {
                 super::platform::allocate(file, position, size_bytes)
             }
             Self::Sim(file) => file.allocate(position + size_bytes),
+            Self::Tracked(file) => file.with(|file| file.allocate(position, size_bytes)),
         }
     }
 
@@ -466,9 +476,10 @@ impl File {
     /// A failed sync must not be retried, because the kernel may have dropped the dirty pages.
     pub fn sync_data(&self) -> io::Result<()> {
         match self {
-            Self::Real(file) => file.sync_data().map_err(fatal_sync_error),
+            Self::Real(file) => os::sync_data(file).map_err(fatal_sync_error),
             Self::Unsynced(_) => Ok(()),
             Self::Sim(file) => file.sync_data(),
+            Self::Tracked(file) => file.sync_data(),
         }
     }
 
@@ -486,65 +497,11 @@ impl File {
         Ok(())
     }
 
-    /// The descriptor for `mmap` and `sendfile`. A simulated file has none.
+    /// The descriptor for `mmap` and `sendfile`. A simulated file has none, nor has any on Windows.
     pub fn as_fd(&self) -> Option<BorrowedFd<'_>> {
         match self {
-            Self::Real(file) | Self::Unsynced(file) => Some(file.as_fd()),
-            Self::Sim(_) => None,
+            Self::Real(file) | Self::Unsynced(file) => os::descriptor(file),
+            Self::Sim(_) | Self::Tracked(_) => None,
         }
-    }
-}
-
-fn write_vectored(file: &fs::File, parts: &[&[u8]], mut position: u64) -> io::Result<()> {
-    if let [only] = parts {
-        return file.write_all_at(only, position);
-    }
-    let mut slices = [IoSlice::new(&[]); PARTS_MAX];
-    for (slice, part) in slices.iter_mut().zip(parts) {
-        *slice = IoSlice::new(part);
-    }
-    let total: usize = parts.iter().map(|part| part.len()).sum();
-    let written = rustix::io::retry_on_intr(|| {
-        rustix::io::pwritev(file, &slices[..parts.len().min(PARTS_MAX)], position)
-    })?;
-    if written == total {
-        return Ok(());
-    }
-    // After a short write (a signal, a nearly full disk), write the remainder part by part.
-    let mut skip = written;
-    position += written as u64;
-    for part in parts {
-        let rest = part.get(skip..).unwrap_or(&[]);
-        skip = skip.saturating_sub(part.len());
-        file.write_all_at(rest, position)?;
-        position += rest.len() as u64;
-    }
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn private_files_and_directories_are_for_their_owner_only() {
-        let dir = tempfile::tempdir().unwrap();
-        let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
-        let path = dir.path().join("key");
-        Files::Real.write(&dir.path().join("key.tmp"), b"left over").unwrap();
-        Files::Real.write_private(&path, b"secret").unwrap();
-        assert_eq!((mode(&path), fs::read(&path).unwrap()), (0o600, b"secret".to_vec()));
-        fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o775)).unwrap();
-        Files::Real.restrict_to_owner(dir.path()).unwrap();
-        assert_eq!(mode(dir.path()), 0o700);
-    }
-
-    #[test]
-    fn a_pipe_is_refused_without_waiting_for_a_writer() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("pipe");
-        rustix::fs::mkfifoat(rustix::fs::CWD, &path, rustix::fs::Mode::RWXU).unwrap();
-        let error = Files::Real.read_regular(&path, 10).unwrap_err();
-        assert_eq!(error.to_string(), "it is not a regular file");
     }
 }

@@ -6,14 +6,12 @@
 use std::fs;
 use std::io::{self, Read};
 use std::ops::ControlFlow;
-use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, Mode, OFlags, openat, statat};
-use rustix::io::retry_on_intr;
+use rustix::fd::OwnedFd;
 
 use super::files::{DirEntry, Files};
-use super::platform;
+use super::{os, platform};
 
 /// A file up to this size is read without asking for its size first.
 const SMALL_FILE_BYTES: usize = 512;
@@ -64,7 +62,7 @@ impl Files {
             sim.stat(dir.parent().unwrap_or(dir))?;
             return sim.create_dir_all(dir);
         }
-        match fs::create_dir(dir) {
+        match fs::create_dir(os::native(dir)) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
             result => result,
         }
@@ -90,7 +88,7 @@ impl Files {
     /// Fails unless `dir` is empty.
     pub fn remove_dir(&self, dir: &Path) -> io::Result<()> {
         match self {
-            Self::Real | Self::Unsynced => fs::remove_dir(dir),
+            Self::Real | Self::Unsynced => fs::remove_dir(os::native(dir)),
             Self::Sim(sim) if sim.list(dir)?.is_empty() => sim.remove(dir),
             Self::Sim(_) => Err(io::ErrorKind::DirectoryNotEmpty.into()),
         }
@@ -115,8 +113,7 @@ impl Dir {
     /// Reads a file completely.
     pub fn read(&self, name: &str) -> io::Result<Vec<u8>> {
         let Some(dir) = &self.descriptor else { return self.files.read(&self.path.join(name)) };
-        let open = || openat(dir, name, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty());
-        let mut file = fs::File::from(retry_on_intr(open)?);
+        let mut file = os::open_in(dir, name)?;
         let mut content = Vec::with_capacity(SMALL_FILE_BYTES);
         if (&file).take(SMALL_FILE_BYTES as u64).read_to_end(&mut content)? == SMALL_FILE_BYTES {
             file.read_to_end(&mut content)?;
@@ -130,7 +127,7 @@ impl Dir {
 
     pub fn file_size(&self, name: &str) -> io::Result<u64> {
         match &self.descriptor {
-            Some(dir) => Ok(statat(dir, name, AtFlags::empty())?.st_size.unsigned_abs()),
+            Some(dir) => os::file_size_in(dir, name),
             None => self.files.file_size(&self.path.join(name)),
         }
     }

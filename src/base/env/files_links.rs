@@ -5,10 +5,10 @@
 
 use std::fs;
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use super::files::{File, Files, OpenMode, if_found, with_suffix};
+use super::os;
 
 const COPY_CHUNK_BYTES: u64 = 1 << 20;
 
@@ -19,7 +19,7 @@ impl Files {
         let is_linked = match (self, target) {
             (Self::Sim(source), Self::Sim(target)) => source.link(from, target, to).is_ok(),
             (Self::Sim(_), _) | (_, Self::Sim(_)) => false,
-            _ => fs::hard_link(from, to).is_ok(),
+            _ => fs::hard_link(os::native(from), os::native(to)).is_ok(),
         };
         if is_linked { Ok(()) } else { self.copy_to(from, target, to) }
     }
@@ -28,7 +28,7 @@ impl Files {
     /// read-only file is copied, because a log opens its files for writing.
     pub fn link_or_copy_foreign(&self, from: &Path, to: &Path) -> io::Result<()> {
         let is_plain = |it: fs::Metadata| it.is_file() && !it.permissions().readonly();
-        match matches!(self, Self::Sim(_)) || is_plain(fs::symlink_metadata(from)?) {
+        match matches!(self, Self::Sim(_)) || is_plain(fs::symlink_metadata(os::native(from))?) {
             true => self.link_or_copy(from, self, to),
             false => self.copy_to(from, self, to),
         }
@@ -42,7 +42,7 @@ impl Files {
     pub fn is_shared(&self, path: &Path) -> io::Result<bool> {
         let result = match self {
             Self::Sim(sim) => sim.is_shared(path),
-            _ => fs::metadata(path).map(|metadata| metadata.nlink() > 1),
+            _ => os::link_count(path).map(|count| count > 1),
         };
         Ok(if_found(result)? == Some(true))
     }

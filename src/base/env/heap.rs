@@ -3,7 +3,7 @@
 //! glibc retains freed memory unless it lies at the top of a heap, so without trimming a broker
 //! would stay at its peak size forever. Memory budgets do not belong here.
 #![cfg_attr(
-    target_env = "gnu",
+    all(target_os = "linux", target_env = "gnu"),
     expect(unsafe_code, reason = "the allocator is tuned through libc")
 )]
 
@@ -19,10 +19,10 @@ const TRIM_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval doubles up to this maximum while trimming releases little memory.
 const TRIM_INTERVAL_MAX: Duration = Duration::from_secs(80);
 
-#[cfg(target_env = "gnu")]
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
 const M_ARENA_MAX: std::ffi::c_int = -8;
 
-#[cfg(target_env = "gnu")]
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
 unsafe extern "C" {
     /// Safe to call from any thread at any time. Concurrent allocations block, for a few
     /// milliseconds per hundred megabytes.
@@ -34,7 +34,7 @@ unsafe extern "C" {
 /// Limits the number of arenas under `ulimit -v`. glibc reserves 64 MiB of address space for each
 /// thread's arena, so a few threads could exhaust the limit. Call this before spawning threads.
 pub fn tune_for_address_space_limit() {
-    #[cfg(target_env = "gnu")]
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
     if let Some(limit) = rustix::process::getrlimit(rustix::process::Resource::As).current {
         const BYTES_PER_HEAP: u64 = 512 << 20;
         mallopt(M_ARENA_MAX, (limit / BYTES_PER_HEAP).clamp(1, 64) as std::ffi::c_int);
@@ -46,7 +46,7 @@ pub fn tune_for_address_space_limit() {
 /// before the runtimes start.
 pub fn tune_for_ceiling(ceiling_bytes: u64) {
     if ceiling_bytes <= LOW_CEILING_BYTES {
-        #[cfg(target_env = "gnu")]
+        #[cfg(all(target_os = "linux", target_env = "gnu"))]
         {
             const M_TRIM_THRESHOLD: std::ffi::c_int = -1;
             const M_MMAP_THRESHOLD: std::ffi::c_int = -3;
@@ -63,7 +63,7 @@ pub(super) fn trim() {
 }
 
 /// Other allocators release freed memory on their own.
-#[cfg(not(target_env = "gnu"))]
+#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
 fn malloc_trim(_pad: usize) -> std::ffi::c_int {
     0
 }
@@ -136,6 +136,7 @@ mod tests {
         assert_eq!(malloc_trim(0) & !1, 0);
     }
 
+    #[cfg(target_os = "linux")]
     #[test]
     #[ignore = "run in another process by the test below"]
     fn child_allocates_under_rlimit() {
@@ -155,6 +156,7 @@ mod tests {
         assert!(can_allocate(300 << 20));
     }
 
+    #[cfg(target_os = "linux")]
     #[test]
     fn threads_do_not_use_up_a_limited_address_space() {
         let mut child = std::process::Command::new(std::env::current_exe().unwrap());

@@ -3,26 +3,17 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard};
 
-use rustix::io::Errno;
-
 use super::files_sim::SimLock;
-use super::{Files, platform};
+use super::{Files, os};
 use crate::common::lock;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct FileId {
-    device: u64,
-    inode: u64,
-}
-
-impl From<fs::Metadata> for FileId {
-    fn from(metadata: fs::Metadata) -> Self {
-        Self { device: metadata.dev(), inode: metadata.ino() }
-    }
+pub(super) struct FileId {
+    pub device: u64,
+    pub inode: u64,
 }
 
 /// The files that this process has locked. A second node must not even open one of them, because
@@ -87,13 +78,13 @@ impl Files {
             }
             Self::Real | Self::Unsynced => loop {
                 let mut locked = locked_files();
-                let id_at_path = || super::if_found(fs::metadata(path).map(FileId::from));
+                let id_at_path = || super::if_found(os::id_at(path));
                 if id_at_path()?.is_some_and(|id| locked.contains_key(&id)) {
-                    return Err(Errno::WOULDBLOCK.into());
+                    return Err(io::ErrorKind::WouldBlock.into());
                 }
                 let (file, is_new) = open_or_create(path)?;
-                platform::lock_exclusive(&file)?;
-                let id = FileId::from(file.metadata()?);
+                os::lock_exclusive(&file)?;
+                let id = os::id_of(&file)?;
                 // The previous holder may have removed the file between the open and the lock.
                 if id_at_path()? == Some(id) {
                     locked.insert(id, file);
@@ -107,17 +98,20 @@ impl Files {
 
 /// Returns the file and whether this call created it.
 fn open_or_create(path: &Path) -> io::Result<(fs::File, bool)> {
-    match fs::OpenOptions::new().create_new(true).write(true).open(path) {
+    match fs::OpenOptions::new().create_new(true).write(true).open(os::native(path)) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-            let existing =
-                fs::OpenOptions::new().create(true).truncate(false).write(true).open(path);
+            let existing = fs::OpenOptions::new()
+                .create(true)
+                .truncate(false)
+                .write(true)
+                .open(os::native(path));
             existing.map(|file| (file, false))
         }
         created => created.map(|file| (file, true)),
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, unix))]
 mod tests {
     use std::process::Command;
 

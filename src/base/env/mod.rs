@@ -11,9 +11,10 @@
 //! - Network: `net`, `dialer`, `net_tls`, `net_wakeups`.
 //! - Tasks and threads: `tasks`, `job_thread`, `standby_thread`.
 //! - Memory: `heap` (the allocator), `headroom` (the memory ceiling).
-//! - The process: `process`, `signals`, `descriptors`, `container`, and `background_writer` for
+//! - The process: `process`, `signals`, `signal_source`, `descriptors`, `container`, and `background_writer` for
 //!   stdout and stderr.
 //! - What differs between Linux and other systems: `platform`.
+//! - What differs between Unix and Windows: `os` (`unix.rs` or `windows/`), and `open_files`.
 //! - Simulation: `files_sim`, `faults`, `fault_sweep`, `net_sim`, `seeds`, `trace_hash`, and for several nodes
 //!   `net_links`, `scheduler`, `lock_hold` and `branches`.
 //! - Documentation tests: `generated_docs`.
@@ -27,6 +28,7 @@ mod branches;
 mod call_timer;
 mod clock;
 pub mod container;
+#[cfg_attr(windows, path = "windows/descriptors.rs")]
 pub mod descriptors;
 mod dialer;
 mod disk;
@@ -53,8 +55,14 @@ mod net_links;
 mod net_sim;
 mod net_tls;
 mod net_wakeups;
+mod open_files;
+#[cfg_attr(unix, path = "unix.rs")]
+#[cfg_attr(windows, path = "windows/mod.rs")]
+#[expect(unsafe_code, reason = "some system calls have no safe wrapper")]
+mod os;
 mod pause;
 pub mod platform;
+#[cfg_attr(windows, path = "windows/process.rs")]
 pub mod process;
 mod random;
 #[cfg(any(test, feature = "testing"))]
@@ -62,6 +70,8 @@ mod scheduler;
 #[cfg(any(test, feature = "testing"))]
 pub mod seeds;
 mod shortage;
+#[cfg_attr(windows, path = "windows/signal_source.rs")]
+mod signal_source;
 mod signals;
 mod standby_thread;
 mod tasks;

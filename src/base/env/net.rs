@@ -5,17 +5,17 @@
 
 use std::io::{self, IoSlice};
 use std::net::{SocketAddr, ToSocketAddrs};
-use std::os::fd::{AsFd, BorrowedFd};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use rustix::fd::{AsFd, BorrowedFd};
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use super::net_sim::{SimBoundSocket, SimListener, SimNet};
 use super::platform::{self, IS_PORTABLE};
-use super::{FileSlice, Tasks, TlsStream};
+use super::{FileSlice, Tasks, TlsStream, os};
 
 /// The real network or a simulated one.
 #[derive(Clone)]
@@ -48,7 +48,7 @@ impl Net {
             Self::Sim(sim) => return sim.bind(address).map(BoundSocket::Sim),
         };
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-        socket.set_reuse_address(true)?;
+        os::allow_rebinding(&socket)?;
         // Accepted connections inherit keepalive, which detects a dead peer even if idle
         // connections never time out.
         socket.set_keepalive(true)?;
@@ -64,7 +64,9 @@ impl Net {
         if let Self::Sim(sim) = self {
             return sim.connect(address).await;
         }
-        let stream = TcpStream::connect(address).await?;
+        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+        os::hasten_refusal(&SockRef::from(&socket), address);
+        let stream = socket.connect(address).await?;
         stream.set_nodelay(true)?;
         Ok(Stream::Tcp(stream))
     }
@@ -96,7 +98,7 @@ impl Net {
     /// The host name of this machine.
     pub fn host_name(&self) -> String {
         match self {
-            Self::Real { .. } => rustix::system::uname().nodename().to_string_lossy().into_owned(),
+            Self::Real { .. } => os::host_name(),
             Self::Sim(_) => "simulated".to_owned(),
         }
     }

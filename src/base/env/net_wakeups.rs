@@ -2,11 +2,9 @@
 //!
 //! Over TLS, librdkafka sends two packets for every record of a batch. Being woken for each of
 //! them costs the broker several times as much as everything else that it does with the batch.
-#![expect(unsafe_code, reason = "the socket option has no safe wrapper")]
 
 use std::future::Future;
 use std::io;
-use std::os::fd::AsRawFd;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -14,6 +12,7 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
 
+use super::os::set_low_watermark;
 use super::platform::IS_PORTABLE;
 
 /// For fewer bytes, the two system calls cost as much as they save.
@@ -68,17 +67,6 @@ impl ReadThreshold {
         self.deadline = None;
         Poll::Ready(set_low_watermark(socket, 1))
     }
-}
-
-/// Neither socket2 nor rustix has this option.
-fn set_low_watermark(socket: &TcpStream, bytes: usize) -> io::Result<()> {
-    let value = bytes as libc::c_int;
-    let (pointer, size) = ((&raw const value).cast(), size_of_val(&value) as libc::socklen_t);
-    // SAFETY: The descriptor is open, and the kernel only reads `size` bytes at `pointer`.
-    let result = unsafe {
-        libc::setsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, libc::SO_RCVLOWAT, pointer, size)
-    };
-    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 #[cfg(all(test, target_os = "linux", not(feature = "portable")))]

@@ -2,20 +2,20 @@
 //!
 //! The feature `portable` selects their side on Linux too, so that it can be tested there. Each
 //! function has Linux's way first. Code elsewhere that must differ asks [`IS_PORTABLE`].
+//! What Windows does otherwise than any Unix is in `windows/`.
 #![cfg_attr(not(target_os = "linux"), allow(unused))]
 
 use std::fs;
 use std::io::{self, ErrorKind, IoSlice, IoSliceMut};
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
-use std::os::fd::{BorrowedFd, OwnedFd, RawFd};
 use std::path::Path;
 
-use rustix::fs::{FlockOperation, OFlags, fcntl_lock};
+use rustix::fd::{BorrowedFd, OwnedFd, RawFd};
 use rustix::io::Errno;
 use socket2::{SockRef, Socket};
 
-use super::{DirEntry, Files};
+use super::{DirEntry, Files, os};
 
 /// Whether this build does without what only Linux has.
 pub const IS_PORTABLE: bool = cfg!(any(feature = "portable", not(target_os = "linux")));
@@ -29,7 +29,7 @@ pub(super) fn write_more(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>]) -> io::
         return Ok(sendmsg(socket, slices, &mut ancillary, SendFlags::MORE | SendFlags::NOSIGNAL)?);
     }
     // On macOS, socket2 and tokio give each socket `SO_NOSIGPIPE`.
-    Ok(rustix::io::writev(socket, slices)?)
+    SockRef::from(&socket).send_vectored(slices)
 }
 
 /// A portable build has no `sendfile`, and must copy instead.
@@ -69,7 +69,7 @@ pub(super) fn is_cached(file: &fs::File, position: u64) -> Option<bool> {
 }
 
 #[cfg(target_os = "linux")]
-fn file_system(file: &fs::File) -> Option<u32> {
+pub(super) fn file_system(file: &fs::File) -> Option<u32> {
     rustix::fs::fstatfs(file).ok().map(|stats| stats.f_type as u32)
 }
 
@@ -120,7 +120,7 @@ pub(super) fn scan_dir(
 ) -> io::Result<Option<OwnedFd>> {
     #[cfg(target_os = "linux")]
     if !IS_PORTABLE {
-        use rustix::fs::{AtFlags, FileType, Mode, RawDir, open, statat};
+        use rustix::fs::{AtFlags, FileType, Mode, OFlags, RawDir, open, statat};
         let dir = open(path, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
         let mut buffer = [std::mem::MaybeUninit::uninit(); 8 << 10];
         let mut entries = RawDir::new(&dir, &mut buffer);
@@ -143,7 +143,7 @@ pub(super) fn scan_dir(
         }
         return Ok(Some(dir));
     }
-    for entry in fs::read_dir(path)? {
+    for entry in fs::read_dir(os::native(path))? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
         if visit(DirEntry { name, is_dir: entry.file_type()?.is_dir() }).is_break() {
@@ -151,31 +151,6 @@ pub(super) fn scan_dir(
         }
     }
     Ok(None)
-}
-
-/// The flags of `open` with which reads go past the page cache.
-pub(super) fn direct_flags() -> OFlags {
-    #[cfg(target_os = "linux")]
-    if !IS_PORTABLE {
-        return OFlags::DIRECT;
-    }
-    OFlags::empty()
-}
-
-/// Takes a POSIX lock on the whole file, which excludes a JVM too. Linux keeps `flock` apart from
-/// that, and there it excludes earlier builds of Ottla, which take no POSIX lock.
-pub(super) fn lock_exclusive(file: &fs::File) -> Result<(), Errno> {
-    #[cfg(target_os = "linux")]
-    if !IS_PORTABLE {
-        /// NFS, CIFS and SMB2 have one lock for both, as macOS does, so the second would fail.
-        const UNIFIED_LOCK_MAGICS: [u32; 3] = [0x6969, 0xff53_4d42, 0xfe53_4d42];
-        rustix::fs::flock(file, FlockOperation::NonBlockingLockExclusive)?;
-        if file_system(file).is_some_and(|magic| UNIFIED_LOCK_MAGICS.contains(&magic)) {
-            return Ok(());
-        }
-    }
-    let locked = fcntl_lock(file, FlockOperation::NonBlockingLockExclusive);
-    locked.map_err(|errno| if errno == Errno::ACCESS { Errno::WOULDBLOCK } else { errno })
 }
 
 /// The most descriptors that a process gets, even if its hard limit says "unlimited".
@@ -217,17 +192,6 @@ pub(super) fn has_unsent_bytes(descriptor: RawFd, peer: SocketAddr) -> bool {
         return count > 0;
     }
     false
-}
-
-/// Whether the process ignores `signal`. Only Linux shows that in a file.
-#[expect(unsafe_code, reason = "sigaction has no safe wrapper")]
-pub(super) fn is_ignored(signal: libc::c_int) -> bool {
-    // SAFETY: Zeroes are a valid `sigaction`, and without a new action the call only fills it in.
-    unsafe {
-        let mut action: libc::sigaction = std::mem::zeroed();
-        libc::sigaction(signal, std::ptr::null(), &mut action) == 0
-            && action.sa_sigaction == libc::SIG_IGN
-    }
 }
 
 /// The text of a file in `/proc` or `/sys`. It is empty if there is none, as on other systems.

@@ -3,25 +3,19 @@
 
 use std::io::{self, ErrorKind};
 
-use rustix::io::Errno;
-
-use super::Files;
-
-/// Out of descriptors (per process or system-wide), memory or threads, or interrupted by a signal.
-const TRANSIENT_ERRNOS: [Errno; 5] =
-    [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::AGAIN, Errno::INTR];
+use super::{Files, os};
 
 /// Whether the call can succeed once other work has released resources.
 pub fn is_resource_shortage(error: &io::Error) -> bool {
     match error.raw_os_error() {
-        Some(code) => TRANSIENT_ERRNOS.iter().any(|errno| errno.raw_os_error() == code),
+        Some(code) => os::SHORTAGE_CODES.contains(&code),
         None => error.kind() == ErrorKind::OutOfMemory,
     }
 }
 
 /// Whether a read has met a bad sector or a wrong checksum, or else a disk that has failed.
 pub fn is_unreadable(error: &io::Error) -> bool {
-    matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG))
+    error.raw_os_error().is_some_and(|code| os::UNREADABLE_CODES.contains(&code))
 }
 
 impl Files {
@@ -48,5 +42,5 @@ pub(super) fn fatal_sync_error(error: io::Error) -> io::Error {
 
 /// Creates an `EMFILE` error.
 pub fn too_many_open_files() -> io::Error {
-    Errno::MFILE.into()
+    io::Error::from_raw_os_error(os::TOO_MANY_OPEN_FILES)
 }

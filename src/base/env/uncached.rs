@@ -1,11 +1,10 @@
 //! Reading a file past the page cache, which shows what is on the disk and evicts nothing.
 
-use std::fs;
 use std::io;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
-use super::{File, Files, OpenMode, platform};
+use super::os::{self, FileExt};
+use super::{File, Files, OpenMode};
 
 /// Direct reads need positions, sizes and buffers that are multiples of the disk's block size.
 pub const BLOCK_BYTES: usize = 4096;
@@ -15,8 +14,7 @@ impl Files {
     /// through the page cache after all.
     pub fn open_uncached(&self, path: &Path) -> io::Result<File> {
         let (Self::Real | Self::Unsynced) = self else { return self.open(path, OpenMode::Read) };
-        let flags = platform::direct_flags().bits() as i32;
-        let direct = fs::File::options().read(true).custom_flags(flags).open(path).map(File::Real);
+        let direct = os::open_direct(path).map(File::Real);
         let is_refusal = |error: &io::Error| error.kind() == io::ErrorKind::InvalidInput;
         // Some file systems accept the flag, and refuse the reads.
         let is_refused = match &direct {
@@ -42,6 +40,7 @@ impl File {
             let read = match self {
                 Self::Real(file) | Self::Unsynced(file) => file.read_at(rest, next),
                 Self::Sim(file) => file.read_in_units(rest, next, 1),
+                Self::Tracked(file) => return file.with(|it| it.read_uncached(position, count)),
             };
             match read {
                 Ok(0) => break,

@@ -8,13 +8,13 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::net::{Shutdown, SocketAddr};
-use std::os::fd::{AsRawFd, RawFd};
 use std::pin::pin;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use rustix::fd::{AsRawFd, RawFd};
 use tokio::runtime::Handle;
 
 use super::{CallTimer, Clock, DelayWatch, Stream, TimedCall, platform};

@@ -2,15 +2,12 @@
 
 use std::fs;
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use super::{Files, OpenMode, platform};
+use super::{Files, OpenMode, os, platform};
 
 /// XFS creates no file, not even an empty one, unless some hundred kilobytes are free.
 const BALLAST_BYTES: u64 = 2 << 20;
-/// The unit of `st_blocks`.
-const BLOCK_BYTES: u64 = 512;
 
 impl Files {
     pub fn is_xfs(&self, path: &Path) -> bool {
@@ -24,7 +21,8 @@ impl Files {
         let files = entries(dir).flat_map(|folder| entries(&folder.path()));
         let segments = files.filter(|it| it.file_name().as_encoded_bytes().ends_with(b".log"));
         let surplus = |it: fs::Metadata| {
-            (it.blocks() * BLOCK_BYTES).saturating_sub(it.len().next_multiple_of(it.blksize()))
+            let (allocated_bytes, block_bytes) = os::allocated_and_block_bytes(&it);
+            allocated_bytes.saturating_sub(it.len().next_multiple_of(block_bytes))
         };
         segments.filter_map(|it| it.metadata().ok()).map(surplus).sum()
     }
@@ -33,7 +31,7 @@ impl Files {
     /// them once it has none. Nobody may write to the file meanwhile.
     pub fn adjust_ballast(&self, path: &Path) -> io::Result<()> {
         let (free_bytes, metadata) = (self.free_bytes(path)?, fs::metadata(path)?);
-        let has_ballast = metadata.blocks() * BLOCK_BYTES >= BALLAST_BYTES;
+        let has_ballast = os::allocated_and_block_bytes(&metadata).0 >= BALLAST_BYTES;
         let open = || self.open(path, OpenMode::ReadWrite);
         match has_ballast {
             true if free_bytes < BALLAST_BYTES / 2 => open()?.set_len(metadata.len()),

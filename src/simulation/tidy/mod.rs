@@ -18,7 +18,7 @@ use ottla_base::repository_root;
 const EXEMPTIONS: &[(&str, &str, &str)] = &[
     ("src/base/env/mod.rs",         "disallowed_methods", "it wraps the real clock, files and network"),
     ("src/base/env/heap.rs",        "unsafe_code",        "it tunes the allocator"),
-    ("src/base/env/net_wakeups.rs", "unsafe_code",        "it sets a socket option"),
+    ("src/base/env/mod.rs",         "unsafe_code",        "`os` makes calls without a safe wrapper"),
     ("src/base/env/platform.rs",    "unsafe_code",        "some system calls have no safe wrapper"),
     ("src/base/env/platform.rs",    "unused",             "other systems need fewer arguments"),
     ("src/storage/segments/mmap.rs",         "unsafe_code",        "it maps files"),

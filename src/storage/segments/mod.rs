@@ -5,6 +5,7 @@
 pub(crate) mod bad_blocks;
 pub(crate) mod batch_reader;
 pub(crate) mod fd_cache;
+#[cfg_attr(windows, path = "unmapped.rs")]
 pub(crate) mod mmap;
 pub(crate) mod sealed_segment;
 pub(crate) mod segment;

@@ -516,7 +516,7 @@ pub(crate) fn list_partition_dirs(
     Ok(entries.filter_map(move |entry| Some((classify_entry(files, dir, &entry)?, entry.name))))
 }
 
-#[cfg(test)]
+#[cfg(all(test, unix))]
 mod tests {
     use super::*;
 

@@ -71,7 +71,7 @@ impl Log {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, unix))]
 mod tests {
     use super::*;
     use crate::segments::segment_files::SegmentFiles;

@@ -2,7 +2,6 @@
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
-use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -138,7 +137,7 @@ impl Transport {
 }
 
 /// Waits up to `timeout` until a read of `source` would not block.
-pub fn is_readable(source: &impl AsFd, timeout: Duration) -> bool {
+pub fn is_readable(source: &TcpStream, timeout: Duration) -> bool {
     let timeout = Timespec::try_from(timeout).unwrap_or_default();
     poll(&mut [PollFd::new(source, PollFlags::IN)], Some(&timeout)).is_ok_and(|ready| ready > 0)
 }

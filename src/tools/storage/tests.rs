@@ -1,7 +1,6 @@
 //! Tests of where `format` differs from Kafka's. The compat suite `tools` compares the rest.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 
 use super::main;
 use super::scram::parse_credential;
@@ -119,8 +118,10 @@ fn a_password_and_its_salted_form_give_the_same_credential() {
     );
 }
 
+#[cfg(unix)]
 #[test]
 fn only_the_owner_can_read_a_checkpoint_with_credentials() {
+    use std::os::unix::fs::PermissionsExt;
     let node = Node::with_files(&[]);
     let user = "SCRAM-SHA-512=[name=ann,salt=c2FsdA,saltedpassword=a2V5]";
     node.format("log.dirs=~/a", &format!("-t id -S {user}")).unwrap();

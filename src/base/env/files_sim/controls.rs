@@ -130,6 +130,11 @@ impl SimFiles {
         self.state().ignores_case = true;
     }
 
+    /// Refuses from now on what Windows refuses. Call it before any file is open.
+    pub fn enforce_windows_rules(&self) {
+        self.state().windows_rules.get_or_insert_default();
+    }
+
     /// Lets files preallocate space, which they can then write to while the disk is full.
     #[cfg(any(test, feature = "testing"))]
     pub fn support_preallocation(&self) {
@@ -193,6 +198,7 @@ impl SimDisk {
     fn restart(&mut self) {
         self.generation += 1;
         self.locks.clear();
+        self.windows_rules.iter_mut().for_each(|rules| *rules = Default::default());
         self.faults = FaultInjector::default();
         self.calls_until_power_loss = None;
         self.powered_off.send_replace(false);

@@ -5,13 +5,16 @@
 //! lost, and which prefix of each directory's unsynced changes survives. Power can fail at any
 //! mutating call. The code under test sees an ordinary file system.
 //!
-//! This file implements the file operations, but for `links`. `controls` has the methods that tests call.
+//! This file implements the file operations, but for `handle` and `links`. `windows_rules` has what
+//! only Windows refuses, and `controls` has the methods that tests call.
 
 #[cfg(any(test, feature = "testing"))]
 mod controls;
+mod handle;
 mod links;
 #[cfg(test)]
 mod tests;
+mod windows_rules;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,9 +25,12 @@ use tokio::sync::watch;
 
 use super::faults::{FaultInjector, FileOp};
 use super::files::{DirEntry, OpenMode};
+use super::os::simulated_error;
 use super::shortage::fatal_sync_error;
 use super::trace_hash::TraceHash;
 use crate::common::lock;
+pub use handle::SimFile;
+use windows_rules::WindowsRules;
 
 const ROOT_INODE: usize = 0;
 const ENOSPC: i32 = 28;
@@ -62,6 +68,7 @@ struct SimDisk {
     has_links: bool,
     /// Paths lead to entries whose names differ in case.
     ignores_case: bool,
+    windows_rules: Option<WindowsRules>,
     /// By inode, where the preallocated space ends. `None` if preallocation is not supported.
     allocated_ends: Option<BTreeMap<usize, usize>>,
     trace: TraceHash,
@@ -152,6 +159,7 @@ impl Default for SimFiles {
             is_full: false,
             has_links: false,
             ignores_case: false,
+            windows_rules: None,
             allocated_ends: None,
             trace: TraceHash::default(),
             #[cfg(any(test, feature = "testing"))]
@@ -200,7 +208,7 @@ impl SimDisk {
         }
         if self.is_full && needs_space {
             self.faults.hit_count += 1;
-            return Err(io::Error::from_raw_os_error(ENOSPC));
+            return Err(simulated_error(ENOSPC));
         }
         match op {
             FileOp::Write => self.counts.writes += 1,
@@ -251,6 +259,7 @@ impl SimDisk {
     }
 
     fn change_dir(&mut self, dir: usize, change: DirChange) -> io::Result<()> {
+        self.check_names(dir, &change)?;
         for (name, target) in &change {
             self.trace.update(name.as_bytes());
             self.trace.update(&[u8::from(target.is_some())]);
@@ -375,7 +384,8 @@ impl SimFiles {
             (Err(error), _) => return Err(error),
         };
         state.content(inode)?;
-        Ok(SimFile { files: self.clone(), inode, generation: state.generation })
+        let number = state.note_open(path);
+        Ok(SimFile { files: self.clone(), inode, generation: state.generation, mode, number })
     }
 
     pub(super) fn file_size(&self, path: &Path) -> io::Result<u64> {
@@ -422,21 +432,28 @@ impl SimFiles {
     pub(super) fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut state = self.state();
         let moved = state.find(from)?;
-        let (from_dir, from_name) = state.parent(from)?;
-        let (to_dir, to_name) = state.parent(to)?;
+        let (source, target) = (state.parent(from)?, state.parent(to)?);
+        state.check_rename(moved, &target)?;
+        let ((from_dir, from_name), (to_dir, to_name)) = (source.clone(), target.clone());
         if from_dir == to_dir {
-            return state.change_dir(to_dir, vec![(from_name, None), (to_name, Some(moved))]);
+            state.change_dir(to_dir, vec![(from_name, None), (to_name, Some(moved))])?;
+        } else {
+            state.change_dir(to_dir, vec![(to_name, Some(moved))])?;
+            state.change_dir(from_dir, vec![(from_name, None)])?;
         }
-        state.change_dir(to_dir, vec![(to_name, Some(moved))])?;
-        state.change_dir(from_dir, vec![(from_name, None)])
+        state.note_move(&source, Some(&target));
+        Ok(())
     }
 
     /// Removes a file, or a directory recursively.
     pub(super) fn remove(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state();
-        state.find(path)?;
+        let inode = state.find(path)?;
+        state.check_tree(inode)?;
         let (dir, name) = state.parent(path)?;
-        state.change_dir(dir, vec![(name, None)])
+        state.change_dir(dir, vec![(name.clone(), None)])?;
+        state.note_move(&(dir, name), None);
+        Ok(())
     }
 
     pub(super) fn free_bytes(&self) -> io::Result<u64> {
@@ -491,88 +508,5 @@ impl Drop for SimLock {
         if state.generation == self.generation {
             state.locks.retain(|locked_path| *locked_path != self.path);
         }
-    }
-}
-
-/// An open simulated file.
-pub struct SimFile {
-    files: SimFiles,
-    inode: usize,
-    generation: u64,
-}
-
-impl std::fmt::Debug for SimFile {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("SimFile").field("inode", &self.inode).finish_non_exhaustive()
-    }
-}
-
-impl SimFile {
-    fn state(&self) -> io::Result<MutexGuard<'_, SimDisk>> {
-        let state = self.files.state();
-        if state.generation == self.generation { Ok(state) } else { Err(stale_handle_error()) }
-    }
-
-    /// Returns the number of bytes read, which is less than requested at the end of the file.
-    pub(super) fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        let folio_bytes = self.state()?.folio_bytes;
-        self.read_in_units(buffer, position, folio_bytes)
-    }
-
-    /// Like [`Self::read_at`], on a disk that fails the whole unit of a bad byte.
-    pub(super) fn read_in_units(
-        &self,
-        buffer: &mut [u8],
-        position: u64,
-        unit_bytes: u64,
-    ) -> io::Result<usize> {
-        let mut state = self.state()?;
-        state.begin_query(FileOp::Read)?;
-        let content = state.content(self.inode)?;
-        let rest = content.get(position as usize..).unwrap_or(&[]);
-        let count = rest.len().min(buffer.len());
-        let end = (position + count as u64).next_multiple_of(unit_bytes);
-        let range = position - position % unit_bytes..end;
-        let is_bad =
-            state.bad_byte.is_some_and(|(inode, at)| inode == self.inode && range.contains(&at));
-        if is_bad || count > state.read_bytes_max {
-            return Err(rustix::io::Errno::IO.into());
-        }
-        buffer[..count].copy_from_slice(&rest[..count]);
-        Ok(count)
-    }
-
-    pub(super) fn write_all_at(&self, parts: &[&[u8]], position: u64) -> io::Result<()> {
-        let change = FileChange::Write { position: position as usize, bytes: parts.concat() };
-        self.state()?.change_file(self.inode, change)
-    }
-
-    pub(super) fn set_len(&self, size_bytes: u64) -> io::Result<()> {
-        let mut state = self.state()?;
-        if let Some(ends) = &mut state.allocated_ends {
-            ends.remove(&self.inode);
-        }
-        state.change_file(self.inode, FileChange::SetLen(size_bytes as usize))
-    }
-
-    pub(super) fn allocate(&self, end_position: u64) -> io::Result<()> {
-        let mut state = self.state()?;
-        let is_full = state.is_full;
-        let ends = state.allocated_ends.as_mut().ok_or(io::ErrorKind::Unsupported)?;
-        if is_full {
-            return Err(io::Error::from_raw_os_error(ENOSPC));
-        }
-        ends.insert(self.inode, end_position as usize);
-        Ok(())
-    }
-
-    pub(super) fn size_bytes(&self) -> io::Result<u64> {
-        let mut state = self.state()?;
-        state.begin_query(FileOp::Stat)?;
-        state.content(self.inode).map(|content| content.len() as u64)
-    }
-
-    pub(super) fn sync_data(&self) -> io::Result<()> {
-        self.state()?.sync(self.inode).map_err(fatal_sync_error)
     }
 }

@@ -211,8 +211,8 @@ impl TrustStore {
 
 /// macOS has its authorities in one file, too.
 fn system_certificates() -> Vec<CertificateDer<'static>> {
-    #[cfg(target_os = "linux")]
-    if !ottla_base::env::platform::IS_PORTABLE {
+    #[cfg(any(target_os = "linux", windows))]
+    if cfg!(windows) || !ottla_base::env::platform::IS_PORTABLE {
         return rustls_native_certs::load_native_certs().certs;
     }
     let path = std::env::var_os("SSL_CERT_FILE").unwrap_or_else(|| "/etc/ssl/cert.pem".into());
