@@ -14,3 +14,4 @@ mod set_aside;
 mod shortage;
 mod state;
 mod sweep;
+mod windows_rules;

@@ -27,6 +27,8 @@ pub struct Topology {
     pub replication: ReplicationSettings,
     /// The file system lets files reserve space.
     pub has_preallocation: bool,
+    /// The file system refuses what Windows does because a file is open.
+    pub has_windows_rules: bool,
     /// The nodes are dealt out to this many racks, or have none.
     pub rack_count: Option<i32>,
     /// Further settings of all nodes.
@@ -89,6 +91,7 @@ impl Topology {
             session_timeout: SESSION_TIMEOUT,
             replication: ReplicationSettings::SINGLE,
             has_preallocation: false,
+            has_windows_rules: false,
             rack_count: None,
             settings: Vec::new(),
         }
@@ -151,6 +154,9 @@ impl Topology {
         }
         if self.has_preallocation {
             disk.support_preallocation();
+        }
+        if self.has_windows_rules {
+            disk.enforce_windows_rules();
         }
         disk
     }

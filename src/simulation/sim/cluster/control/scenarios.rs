@@ -85,6 +85,24 @@ impl SimCluster {
 }
 
 #[test]
+fn reset_and_restore_work_under_windows_rules() {
+    for topology in [one_node(), three_nodes()] {
+        run_on(&Topology { has_windows_rules: true, ..topology }, &async |cluster| {
+            let values = cluster.fill().await;
+            cluster.take_snapshot().await;
+            for _ in 0..2 {
+                cluster.fill().await;
+                cluster.reset(&[]).await.expect("reset");
+                assert_eq!(cluster.actor().read("t", 0).await, BTreeSet::new());
+                cluster.restore_snapshot("s").await.expect("restored");
+                assert_eq!(cluster.actor().read("t", 0).await, values);
+            }
+            cluster.assert_no_damage();
+        });
+    }
+}
+
+#[test]
 fn a_shorter_log_is_no_damage_for_any_leader_or_after_any_restart() {
     run(async |cluster| {
         let mut values = cluster.fill().await;

@@ -24,6 +24,21 @@ fn the_first_seeds_show_no_unknown_fault() {
     }
 }
 
+/// The rules draw nothing, so each of these plans is also that of its seed without them.
+#[test]
+fn the_features_that_move_files_work_under_windows_rules() {
+    use Feature::{Compaction, Directories, Retention, TestCalls, TopicChurn};
+    for features in [&[TopicChurn, Retention, Compaction, Directories][..], &[TestCalls]] {
+        let plans = (0..).map(|seed| (seed, Plan::draw(seed)));
+        let plans = plans.filter(|(_, plan)| features.iter().all(|it| plan.has(*it)));
+        for (seed, mut plan) in plans.take(5_u32.div_ceil(seeds::stride()) as usize) {
+            plan.topology.has_windows_rules = true;
+            try_seed(seed, &plan)
+                .unwrap_or_else(|failure| panic!("seed {seed} fails: {failure}\n{plan}"));
+        }
+    }
+}
+
 /// The digests cover every byte between any two hosts with its time, and every disk operation.
 #[test]
 fn a_seed_replays_byte_for_byte() {
