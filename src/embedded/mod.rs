@@ -16,7 +16,7 @@ use tracing::Span;
 
 use crate::cli;
 use ottla_base::common::handover;
-use ottla_base::env::{Env, Files, Random, Tasks};
+use ottla_base::env::{Env, Files, Random, Tasks, descriptors};
 use ottla_config::{self as config, ConfigMap, StartupSources};
 use ottla_node::{
     ControlThread, LocalCluster, LocalNodes, Node, NodeError, NodeOptions, StopMode, StopSignal,
@@ -423,6 +423,12 @@ fn start_thread<T: Send + 'static>(
     + Send
     + 'static,
 ) -> Result<(ControlThread, T), Error> {
+    /// Linux's usual limit. One that high stays, because the program may rely on it for `select`.
+    const USUAL_DESCRIPTOR_LIMIT: u64 = 1024;
+    // A shell on macOS allows 256, which three nodes exceed.
+    if descriptors::limit() < USUAL_DESCRIPTOR_LIMIT {
+        descriptors::raise_limit();
+    }
     options.notices.log();
     let (sender, ready) = mpsc::channel();
     let work = async move |options, env, stop| work(options, env, sender, stop).await;
@@ -447,6 +453,27 @@ mod tests {
             net.connect(&broker.address().to_string()).await.unwrap();
             broker.stop().unwrap();
         }
+    }
+
+    #[cfg(unix)]
+    #[test]
+    #[ignore = "run in another process by the test below"]
+    fn child_starts_with_few_descriptors() {
+        let _broker = EmbeddedBroker::builder().start().unwrap();
+        assert!(descriptors::limit() > 256);
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn the_descriptor_limit_of_a_mac_is_raised() {
+        let mut child = std::process::Command::new("sh");
+        child.args([
+            "-c",
+            r#"ulimit -Sn 256 && exec "$0" --ignored child_starts_with_few_descriptors"#,
+        ]);
+        let output = child.arg(std::env::current_exe().unwrap()).output().unwrap();
+        let stdout = String::from_utf8(output.stdout).unwrap();
+        assert!(stdout.contains("1 passed; 0 failed"), "{stdout}");
     }
 
     #[test]

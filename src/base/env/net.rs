@@ -4,9 +4,10 @@
 //! implementation is in `net_sim.rs`.
 
 use std::io::{self, IoSlice};
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use rustix::fd::{AsFd, BorrowedFd};
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
@@ -47,6 +48,9 @@ impl Net {
             Self::Real { backlog } => *backlog,
             Self::Sim(sim) => return sim.bind(address).map(BoundSocket::Sim),
         };
+        if IS_PORTABLE && has_local_listener(address) {
+            return Err(io::Error::new(io::ErrorKind::AddrInUse, "Address already in use"));
+        }
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
         os::allow_rebinding(&socket)?;
         // Accepted connections inherit keepalive, which detects a dead peer even if idle
@@ -104,7 +108,41 @@ impl Net {
     }
 }
 
+/// Whether a program of this machine accepts connections at `address`.
+///
+/// macOS and Windows let `127.0.0.1` bind beside another program's wildcard, and the other way round.
+/// A node would then silently take the clients of a Kafka in Docker, or lose its own.
+fn has_local_listener(address: SocketAddr) -> bool {
+    /// On macOS, a socket that is bound but does not listen leaves the attempt unanswered.
+    const TIMEOUT: Duration = Duration::from_millis(100);
+    let accepts = |ip: IpAddr| {
+        let peer = SocketAddr::new(ip, address.port());
+        let socket = Socket::new(Domain::for_address(peer), Type::STREAM, None).ok()?;
+        os::hasten_refusal(&socket, peer);
+        socket.connect_timeout(&peer.into(), TIMEOUT).ok()?;
+        // The system may have given this very port to the socket, which has then reached itself.
+        Some(socket.local_addr().ok()?.as_socket() != Some(peer))
+    };
+    let loopbacks = match address.ip() {
+        _ if address.port() == 0 => vec![],
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => vec![Ipv4Addr::LOCALHOST.into()],
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => {
+            vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]
+        }
+        ip => Vec::from_iter(ip.is_loopback().then_some(ip)),
+    };
+    loopbacks.into_iter().any(|ip| accepts(ip) == Some(true))
+}
+
 impl BoundSocket {
+    /// Lets connections wait for [`Self::listen`] instead of being turned away.
+    pub fn queue_connections(&self) -> io::Result<()> {
+        /// Enough for the nodes of a local cluster, and the most that macOS grants.
+        const BACKLOG: i32 = 128;
+        let Self::Real { socket, .. } = self else { return Ok(()) };
+        socket.listen(BACKLOG)
+    }
+
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         let socket = match self {
             Self::Real { socket, .. } => socket,
@@ -145,9 +183,8 @@ impl Listener {
             Self::Sim(listener) => return listener.accept().await,
         };
         let (stream, peer) = listener.accept().await?;
-        stream.set_nodelay(true)?;
         // A dual-stack socket reports an IPv4 peer as `::ffff:a.b.c.d`.
-        Ok((Stream::Tcp(stream), SocketAddr::new(peer.ip().to_canonical(), peer.port())))
+        Ok((Stream::accepted(stream), SocketAddr::new(peer.ip().to_canonical(), peer.port())))
     }
 
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -172,6 +209,13 @@ pub trait SimStream: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + Sync> SimStream for S {}
 
 impl Stream {
+    fn accepted(stream: TcpStream) -> Self {
+        // macOS refuses this once the peer has reset the connection. The first read reports that,
+        // whereas an error of `accept` would make all other clients wait.
+        let _ = stream.set_nodelay(true);
+        Self::Tcp(stream)
+    }
+
     /// Creates both ends of an in-memory connection that buffers `buffer_bytes` in each direction.
     pub fn pair(buffer_bytes: usize) -> (Self, Self) {
         let (a, b) = tokio::io::duplex(buffer_bytes);
@@ -193,7 +237,7 @@ impl Stream {
     }
 
     /// The local address that the peer connected to. A simulated stream has none.
-    pub fn local_ip(&self) -> Option<std::net::IpAddr> {
+    pub fn local_ip(&self) -> Option<IpAddr> {
         Some(self.socket()?.local_addr().ok()?.ip().to_canonical())
     }
 
@@ -363,6 +407,32 @@ mod tests {
             panic!("not connected")
         };
         assert!(SockRef::from(&stream).keepalive().unwrap() && stream.nodelay().unwrap());
+    }
+
+    /// A socket of another kind refuses the option on every Unix.
+    #[cfg(unix)]
+    #[tokio::test]
+    async fn a_connection_is_accepted_although_it_refuses_nodelay() {
+        let (socket, _peer) = Socket::pair(Domain::UNIX, Type::STREAM, None).unwrap();
+        socket.set_nonblocking(true).unwrap();
+        let stream = TcpStream::from_std(socket.into()).unwrap();
+        assert!(stream.set_nodelay(true).is_err());
+        assert!(Stream::accepted(stream).socket().is_some());
+    }
+
+    #[tokio::test]
+    async fn a_listener_is_noticed_from_the_wildcard_and_from_loopback() {
+        for (theirs, ours) in
+            [("0.0.0.0", "127.0.0.1"), ("127.0.0.1", "0.0.0.0"), ("127.0.0.1", "::")]
+        {
+            let net = Net::Real { backlog: 8 };
+            let bound = net.bind(SocketAddr::new(theirs.parse().unwrap(), 0)).unwrap();
+            let address =
+                SocketAddr::new(ours.parse().unwrap(), bound.local_addr().unwrap().port());
+            assert!(!has_local_listener(address), "{theirs} does not listen yet");
+            let _listener = bound.listen().unwrap();
+            assert!(has_local_listener(address), "{ours} beside {theirs}");
+        }
     }
 
     #[cfg(target_os = "linux")]

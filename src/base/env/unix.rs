@@ -154,9 +154,12 @@ pub fn write_vectored(file: &fs::File, parts: &[&[u8]], mut position: u64) -> io
         *slice = IoSlice::new(part);
     }
     let total: usize = parts.iter().map(|part| part.len()).sum();
-    let written = retry_on_intr(|| {
-        rustix::io::pwritev(file, &slices[..parts.len().min(PARTS_MAX)], position)
-    })?;
+    let write = || rustix::io::pwritev(file, &slices[..parts.len().min(PARTS_MAX)], position);
+    let written = match retry_on_intr(write) {
+        // macOS has the call only since version 11.
+        Err(Errno::NOSYS) if IS_PORTABLE => 0,
+        result => result?,
+    };
     if written == total {
         return Ok(());
     }
@@ -173,11 +176,24 @@ pub fn write_vectored(file: &fs::File, parts: &[&[u8]], mut position: u64) -> io
 }
 
 pub fn sync_data(file: &fs::File) -> io::Result<()> {
-    file.sync_data()
+    or_plain_sync(file.sync_data(), file, IS_PORTABLE)
 }
 
 pub fn sync_dir(dir: &Path) -> io::Result<()> {
-    fs::File::open(dir)?.sync_all().map_err(fatal_sync_error)
+    let dir = fs::File::open(dir)?;
+    or_plain_sync(dir.sync_all(), &dir, IS_PORTABLE).map_err(fatal_sync_error)
+}
+
+/// On macOS the standard library syncs with `F_FULLFSYNC`, which SMB and some other volumes refuse.
+/// A refusal has dropped no pages, so it is the only error after which another sync is valid.
+fn or_plain_sync(result: io::Result<()>, file: &fs::File, is_full_sync: bool) -> io::Result<()> {
+    const REFUSALS: [Errno; 4] = [Errno::NOTSUP, Errno::OPNOTSUPP, Errno::INVAL, Errno::NOTTY];
+    match result.as_ref().err().and_then(Errno::from_io_error) {
+        Some(errno) if is_full_sync && REFUSALS.contains(&errno) => {
+            Ok(retry_on_intr(|| rustix::fs::fsync(file))?)
+        }
+        _ => result,
+    }
 }
 
 pub fn write_all(stream: &mut impl OutputStream, mut bytes: &[u8]) -> Result<(), Errno> {
@@ -248,6 +264,17 @@ mod tests {
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o775)).unwrap();
         Files::Real.restrict_to_owner(dir.path()).unwrap();
         assert_eq!(mode(dir.path()), 0o700);
+    }
+
+    #[test]
+    fn only_a_refused_full_sync_is_followed_by_a_plain_one() {
+        let file = tempfile::tempfile().unwrap();
+        for (errno, is_full_sync, is_synced) in
+            [(Errno::NOTSUP, true, true), (Errno::IO, true, false), (Errno::NOTSUP, false, false)]
+        {
+            let result = or_plain_sync(Err(errno.into()), &file, is_full_sync);
+            assert_eq!(result.is_ok(), is_synced, "{errno}, {is_full_sync}");
+        }
     }
 
     #[test]

@@ -47,6 +47,14 @@ impl BoundPorts {
         Ok(address)
     }
 
+    /// See [`BoundSocket::queue_connections`].
+    pub(crate) fn queue_connections(&self, host: &str, port: u16) -> Result<(), NodeError> {
+        let ports = lock(&self.0);
+        let Some((sockets, address)) = ports.get(&(host.to_owned(), port)) else { return Ok(()) };
+        let queued = sockets.iter().try_for_each(BoundSocket::queue_connections);
+        queued.map_err(|source| NodeError::Bind { address: address.to_string(), source })
+    }
+
     fn take(&self, endpoint: &EndPoint) -> Option<PortSockets> {
         lock(&self.0).remove(&(endpoint.host.clone(), endpoint.port))
     }

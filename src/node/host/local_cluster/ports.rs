@@ -42,11 +42,44 @@ impl ReservedPorts {
             let controller = (index < config.local_voter_count()).then(free_port).transpose()?;
             reserved.numbers.push(LocalNodePorts { client, inter_broker, controller });
         }
+        if IS_PORTABLE {
+            reserved.queue_peers()?;
+        }
         Ok(reserved)
+    }
+
+    /// On macOS a socket that does not listen yet drops a connection instead of refusing it, so a
+    /// node that is ahead of the others would wait for a retransmission.
+    fn queue_peers(&self) -> Result<(), NodeError> {
+        let ports = self.numbers.iter().flat_map(|it| [Some(it.inter_broker), it.controller]);
+        ports.flatten().try_for_each(|port| self.sockets.queue_connections(LOCAL_PEER_HOST, port))
     }
 
     /// The sockets that the nodes take instead of binding their ports.
     pub fn handed_over(&self) -> BoundPorts {
         if IS_PORTABLE { self.sockets.clone() } else { BoundPorts::default() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_base::env::{Net, Tasks};
+
+    #[tokio::test]
+    async fn a_peer_that_comes_early_waits_in_the_queue() {
+        let env = Env::real(Net::default(), Tasks::current());
+        let mut reserved = ReservedPorts::default();
+        let ports = [(); 3].map(|()| reserved.sockets.bind(LOCAL_PEER_HOST, 0, &env).unwrap());
+        let [client, inter_broker, controller] = ports.map(|address| address.port());
+        reserved.numbers.push(LocalNodePorts {
+            client,
+            inter_broker,
+            controller: Some(controller),
+        });
+        reserved.queue_peers().unwrap();
+        for address in &ports[1..] {
+            assert!(env.net.connect(&address.to_string()).await.is_ok());
+        }
     }
 }
