@@ -29,6 +29,9 @@ var unpackOnce = sync.OnceValues(func() (string, error) {
 	// In a shared temporary directory, another user could plant a program.
 	cache, err := os.UserCacheDir()
 	path := filepath.Join(cache, "ottla", carriedChecksum, "ottla")
+	if runtime.GOOS == "windows" {
+		path += ".exe"
+	}
 	if err == nil {
 		err = unpack(path)
 	}
@@ -40,7 +43,7 @@ var unpackOnce = sync.OnceValues(func() (string, error) {
 
 // unpack renames the file into place, because the tests of several packages run at once.
 func unpack(path string) error {
-	if found, err := os.Stat(path); err == nil && found.Size() == int64(len(carriedBinary)) {
+	if isUnpacked(path) {
 		return nil
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
@@ -58,5 +61,14 @@ func unpack(path string) error {
 	if err = errors.Join(err, file.Chmod(0o700), file.Sync(), file.Close()); err != nil {
 		return err
 	}
-	return os.Rename(file.Name(), path)
+	// Windows does not replace the copy that another package's tests already run.
+	if err = os.Rename(file.Name(), path); err != nil && !isUnpacked(path) {
+		return err
+	}
+	return nil
+}
+
+func isUnpacked(path string) bool {
+	found, err := os.Stat(path)
+	return err == nil && found.Size() == int64(len(carriedBinary))
 }

@@ -25,7 +25,7 @@ var (
 	brokerVariable  = regexp.MustCompile(`^(KAFKA_|OTTLA_|CLUSTER_ID=)`)
 	specialChar     = regexp.MustCompile(`[^\w.-]`)
 	ignoredSettings = regexp.MustCompile(`ignoring (unknown|lines that are no) settings.*`)
-	ephemeralDir    = regexp.MustCompile(`/ottla-[0-9a-f]{16}$`)
+	ephemeralDir    = regexp.MustCompile(`[/\\]ottla-[0-9a-f]{16}$`)
 )
 
 // A process is a running ottla. It stops when its stdin ends, so it cannot outlive the tests.
@@ -40,6 +40,8 @@ type process struct {
 
 	logLock sync.Mutex
 	logFile *os.File
+	// Windows removes the folder only once the log in it is closed.
+	folder  string
 	lastLog string
 }
 
@@ -57,9 +59,10 @@ func startProcess(args []string, settings, variables map[string]string) (*proces
 	if err := os.WriteFile(file, properties(settings), 0o600); err != nil {
 		return nil, err
 	}
-	p := &process{exited: make(chan struct{})}
+	p := &process{exited: make(chan struct{}), folder: folder}
 	// A file never blocks the broker. Its name goes with the folder.
-	if p.logFile, err = os.Create(filepath.Join(folder, "log")); err != nil {
+	// The broker appends, because on Windows each read moves the position that they share.
+	if p.logFile, err = os.OpenFile(filepath.Join(folder, "log"), os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600); err != nil {
 		return nil, err
 	}
 	stdout, err := p.spawn(program, append([]string{"--stop-with-stdin", "--config=" + file}, args...), variables)
@@ -106,14 +109,16 @@ func (p *process) spawn(program string, args []string, variables map[string]stri
 		p.exitError = p.command.Wait()
 		p.log()
 		p.logFile.Close()
+		_ = os.RemoveAll(p.folder)
 		close(p.exited)
 	}()
 	return reader, nil
 }
 
 func (p *process) readReadyLine(stdout *os.File) error {
-	if err := stdout.SetReadDeadline(time.Now().Add(patience)); err != nil {
-		return err
+	if stdout.SetReadDeadline(time.Now().Add(patience)) != nil {
+		// A pipe has no deadline on Windows, but it ends with the broker.
+		defer time.AfterFunc(patience, func() { _ = p.command.Process.Kill() }).Stop()
 	}
 	lines := bufio.NewReader(stdout)
 	for {

@@ -41,3 +41,5 @@ function addBinary(output) {
 const [folder] = process.argv.slice(2);
 compile(folder ?? join(HERE, "dist"));
 if (!folder && process.platform !== "win32") addBinary(join(HERE, "dist"));
+// Windows has no shell for `kits/binary`, and without a broker the kit still installs there.
+else if (!folder && process.env.OTTLA_BIN) copyFileSync(process.env.OTTLA_BIN, join(HERE, "dist/ottla.exe"));

@@ -1,6 +1,7 @@
 """suite.py PATTERN PART... : the parts are the keys of PARTS."""
 
 import functools
+import hashlib
 import os
 import re
 import select
@@ -178,6 +179,16 @@ def a_binary_without_its_checksum_is_not_run(project):
     expect("does not have its checksum", output(project, "sample.Program", "hold", path=f"{WORK}/damaged.jar:{without_binaries(project)}"))
 
 
+def a_binary_that_cannot_start_replaces_nothing_and_a_line_says_so(project):
+    program = b"#!/bin/sh\nexit 126\n"
+    with zipfile.ZipFile(WORK / "refused.jar", "w") as jar:
+        jar.writestr(f"META-INF/ottla/linux-{os.uname().machine}/ottla", program)
+        jar.writestr(f"META-INF/ottla/linux-{os.uname().machine}/ottla.sha256", hashlib.sha256(program).hexdigest())
+    text = output(project, "sample.Program", "install", path=f"{WORK}/refused.jar:{without_binaries(project)}")
+    expect("java.lang.Object", text)
+    expect("cannot start: it ended with 126", text)
+
+
 def the_property_turns_the_replacements_off(project):
     expect("ottla.test.replace.SpringBroker", output(project, "sample.Program", "install"))
     expect("java.lang.Object", output(project, "-Dottla.enabled=false", "sample.Program", "install"))
@@ -295,6 +306,7 @@ PROGRAM_TESTS = [
     a_user_without_a_usable_cache_gets_a_private_folder_for_the_run,
     ottla_bin_takes_the_place_of_the_jar,
     a_binary_without_its_checksum_is_not_run,
+    a_binary_that_cannot_start_replaces_nothing_and_a_line_says_so,
     the_property_turns_the_replacements_off,
     a_broker_with_an_authorizer_is_restarted,
     a_class_that_was_loaded_before_is_named,

@@ -1,7 +1,7 @@
 /** The files of a container. A child process gets those that its variables name, as copies in a private folder. */
 
 import { readFile, rm, stat, writeFile } from "node:fs/promises";
-import { basename, join } from "node:path";
+import { basename, join, sep } from "node:path";
 
 import { refuse, type Variables } from "./image.js";
 
@@ -22,7 +22,8 @@ export async function placeFiles(files: readonly ContainerFile[], variables: Var
     // Only the last name is kept, so that no target leads out of the folder.
     const copy = join(folder, `${index}-${basename(file.target)}`);
     await writeFile(copy, "source" in file ? await readFile(file.source) : file.content);
-    copies.set(file.target, copy);
+    // A backslash would be an escape in a JAAS option.
+    copies.set(file.target, copy.split(sep).join("/"));
   }
   return Object.fromEntries(own.map(([name, value]) => [name, String(value).replace(WORD, (word) => copies.get(word) ?? word)]));
 }

@@ -15,6 +15,7 @@ export const PATIENCE_MS = 60_000;
 const LOG_PART_BYTES = 8192;
 const MUSL_LOADER = "/lib/ld-musl-x86_64.so.1";
 const LOG_POLL_MS = 100;
+const PROGRAM = process.platform === "win32" ? "ottla.exe" : "ottla";
 export const BROKER_VARIABLE = /^(KAFKA_|OTTLA_|CLUSTER_ID$)/;
 const IGNORED_SETTINGS = /ignoring (unknown|lines that are no) settings.*/g;
 // Taken now, before a test replaces them with fake timers.
@@ -29,7 +30,7 @@ export class OttlaError extends Error {
 export function binary(): string {
   if (process.env.OTTLA_BIN) return process.env.OTTLA_BIN;
   // An installation from a clone has it beside the code.
-  if (existsSync(join(__dirname, "ottla"))) return join(__dirname, "ottla");
+  if (existsSync(join(__dirname, PROGRAM))) return join(__dirname, PROGRAM);
   const name = `ottla-${process.platform}-${process.arch}`;
   // A system with glibc may have musl besides, and npm then leaves out the package for musl.
   const names = existsSync(MUSL_LOADER) ? [`${name}-musl`, name] : [name];
@@ -41,7 +42,7 @@ export function binary(): string {
 
 function binaryOfPackage(name: string): string | undefined {
   try {
-    return join(require.resolve(`${name}/package.json`), "../ottla");
+    return join(require.resolve(`${name}/package.json`), "..", PROGRAM);
   } catch {
     return undefined;
   }
@@ -55,6 +56,15 @@ export function inheritedVariables(): Record<string, string | undefined> {
 /** Java's properties syntax, with an escape for every character that could have a meaning in it. */
 function escape(value: unknown): string {
   return String(value).replace(/[^\w.-]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`);
+}
+
+/** Windows may keep the folder for as long as the log in it is open, so the broker's end tries again. */
+function removeFolder(folder: string): void {
+  try {
+    rmSync(folder, { recursive: true, force: true });
+  } catch (error) {
+    if (process.platform !== "win32") throw error;
+  }
 }
 
 /** @internal */
@@ -74,17 +84,23 @@ export class Process {
       writeFileSync(file, Object.entries(settings).map(([key, value]) => `${escape(key)}=${escape(value)}\n`).join(""));
       // A file never blocks the broker, even while the event loop is busy. Its name goes with the folder.
       const logFile = openSync(join(folder, "log"), "a+");
-      const running = new Process(program, ["--stop-with-stdin", `--config=${file}`, ...args], variables, logFile);
+      const running = new Process(program, ["--stop-with-stdin", `--config=${file}`, ...args], variables, logFile, folder);
       return [running, await running.readReadyLine()];
     } finally {
-      rmSync(folder, { recursive: true, force: true });
+      removeFolder(folder);
     }
   }
 
-  private constructor(program: string, args: string[], variables: object, private readonly logFile: number) {
+  private constructor(
+    program: string,
+    args: string[],
+    variables: object,
+    private readonly logFile: number,
+    private readonly folder: string,
+  ) {
     const env = { ...inheritedVariables(), ...variables };
     // In a session of its own it cleans up after its parent's group is killed.
-    this.child = spawn(program, args, { env, detached: true, stdio: ["pipe", "pipe", logFile] });
+    this.child = spawn(program, args, { env, detached: true, windowsHide: true, stdio: ["pipe", "pipe", logFile] });
     this.exit = new Promise((resolve) => {
       this.child.on("error", (error) => resolve(`cannot run ${program}: ${error.message}`));
       this.child.on("exit", (code, signal) => resolve(code === 0 ? undefined : `ottla ended with ${code ?? signal}`));
@@ -174,8 +190,9 @@ export class Process {
     clearTimeout(timer);
     this.lastLog = this.log();
     closeSync(this.logFile);
+    removeFolder(this.folder);
     // A broker that was killed has left its data. Only a directory that it has named itself is removed.
-    if (problem && /\/ottla-[0-9a-f]{16}$/.test(this.dataDir)) rmSync(this.dataDir, { recursive: true, force: true });
+    if (problem && /[/\\]ottla-[0-9a-f]{16}$/.test(this.dataDir)) rmSync(this.dataDir, { recursive: true, force: true });
     return problem;
   }
 }

@@ -15,11 +15,14 @@ from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[3]
 KIT = REPOSITORY / "kits/python"
+# By the beginning of a platform's tag.
+SYSTEMS = {"mac": "MacOS", "win": "Microsoft :: Windows"}
 
 
 def build_wheel(wheel_directory: str, config_settings: object = None, metadata_directory: object = None) -> str:
     # Without a broker the kit still installs, so that a shared list of dependencies works on Windows.
-    binary = None if sys.platform == "win32" else find_binary()
+    given = os.environ.get("OTTLA_BIN")
+    binary = (Path(given) if given else None) if sys.platform == "win32" else find_binary()
     # Installers know only the major versions of macOS since 11.
     platform = re.sub(r"^(macosx-(?!10\.)\d+)[.\d]*", r"\1.0", sysconfig.get_platform())
     tag = re.sub(r"[-.]", "_", platform)
@@ -60,7 +63,7 @@ def metadata(version: str, platform_tag: str, documents: Sequence[Path]) -> str:
         # pytest loads the plugin unasked, so on an older Python it would break every test.
         "Requires-Python: >=3.8",
         "Classifier: Framework :: Pytest",
-        f"Classifier: Operating System :: {'MacOS' if platform_tag.startswith('macosx') else 'POSIX :: Linux'}",
+        f"Classifier: Operating System :: {SYSTEMS.get(platform_tag[:3], 'POSIX :: Linux')}",
         "Description-Content-Type: text/markdown",
         "",
         (KIT / "README.md").read_text(encoding="utf-8"),
@@ -71,7 +74,8 @@ def metadata(version: str, platform_tag: str, documents: Sequence[Path]) -> str:
 def write_wheel(folder: Path, version: str, platform_tag: str, binary: Path | None, documents: Sequence[Path]) -> str:
     """Returns the file's name. The binary is the wheel's one script, so no Python stands between a caller and the broker."""
     version = version.replace("-alpha.", "a").replace("-beta.", "b").replace("-rc.", "rc").replace("-dev", ".dev0")
-    script, info, tag = f"ottla-{version}.data/scripts/ottla", f"ottla-{version}.dist-info", f"py3-none-{platform_tag}"
+    program = "ottla.exe" if platform_tag.startswith("win") else "ottla"
+    script, info, tag = f"ottla-{version}.data/scripts/{program}", f"ottla-{version}.dist-info", f"py3-none-{platform_tag}"
     files = {f"ottla/{file.name}": file.read_bytes() for file in sorted((KIT / "ottla").iterdir()) if file.is_file()}
     if binary:
         files[script] = binary.read_bytes()

@@ -25,5 +25,6 @@ def place_files(files: Mapping[str, bytes | Path], variables: Mapping[str, str],
         # Only the last name is kept, so that no target leads out of the folder.
         copy = folder / f"{len(copies)}-{Path(target).name}"
         copy.write_bytes(source.read_bytes() if isinstance(source, Path) else source)
-        copies[target] = str(copy)
+        # A backslash would be an escape in a JAAS option.
+        copies[target] = copy.as_posix()
     return {name: WORD.sub(lambda word: copies.get(word[0], word[0]), value) for name, value in own.items()}

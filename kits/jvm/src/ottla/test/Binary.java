@@ -5,6 +5,7 @@ import static java.nio.charset.StandardCharsets.US_ASCII;
 import java.io.FileInputStream;
 import java.io.IOException;
 import java.io.InputStream;
+import java.lang.ProcessBuilder.Redirect;
 import java.math.BigInteger;
 import java.net.URL;
 import java.nio.file.Files;
@@ -15,11 +16,17 @@ import java.nio.file.attribute.PosixFilePermissions;
 import java.security.DigestInputStream;
 import java.security.MessageDigest;
 import java.security.NoSuchAlgorithmException;
+import java.util.List;
 import java.util.Locale;
+import java.util.concurrent.TimeUnit;
+import ottla.test.replace.Replacements;
 
 /** Finds the broker's program: the one that OTTLA_BIN names, or else the one in this platform's jar. */
 final class Binary {
+    private static final int PROBE_SECONDS = 60;
+
     private static Path unpacked;
+    private static Boolean canStart;
 
     private Binary() { }
 
@@ -43,8 +50,40 @@ final class Binary {
     }
 
     /** Whether there is one to try. A wrong OTTLA_BIN counts, so that it fails the tests. */
-    static boolean exists() {
-        return !System.getenv().getOrDefault("OTTLA_BIN", "").isEmpty() || Binary.class.getResource(resourceName()) != null;
+    static synchronized boolean exists() {
+        if (!System.getenv().getOrDefault("OTTLA_BIN", "").isEmpty()) {
+            return true;
+        }
+        if (canStart == null) {
+            canStart = Binary.class.getResource(resourceName()) != null && tryToStart();
+        }
+        return canStart;
+    }
+
+    /** A virus scanner, a policy or an old system may refuse the program. The tests then run on what they used before. */
+    private static boolean tryToStart() {
+        String problem;
+        try {
+            Process probe = Child.command(List.of("--version")).redirectErrorStream(true).redirectOutput(Redirect.DISCARD).start();
+            probe.getOutputStream().close();
+            boolean hasEnded = probe.waitFor(PROBE_SECONDS, TimeUnit.SECONDS);
+            if (hasEnded && probe.exitValue() == 0) {
+                return true;
+            }
+            problem = hasEnded ? "it ended with " + probe.exitValue() : "it did not answer within " + PROBE_SECONDS + " s";
+            probe.destroyForcibly();
+        } catch (IOException | OttlaException e) {
+            problem = e.getMessage();
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
+            return true;
+        }
+        Replacements.say("the binary for " + platform() + " cannot start: " + problem);
+        return false;
+    }
+
+    private static boolean isWindows() {
+        return System.getProperty("os.name").startsWith("Windows");
     }
 
     private static String resourceName() {
@@ -52,7 +91,7 @@ final class Binary {
     }
 
     private static String platform() {
-        String system = System.getProperty("os.name").toLowerCase(Locale.ROOT).replace("mac os x", "macos");
+        String system = isWindows() ? "windows" : System.getProperty("os.name").toLowerCase(Locale.ROOT).replace("mac os x", "macos");
         String machine = System.getProperty("os.arch").replace("amd64", "x86_64");
         return system + (runsOnMusl() ? "-musl-" : "-") + machine;
     }
@@ -76,10 +115,11 @@ final class Binary {
         try (InputStream input = Binary.class.getResourceAsStream(name + ".sha256")) {
             checksum = new String(input.readAllBytes(), US_ASCII);
         }
+        String program = isWindows() ? "ottla.exe" : "ottla";
         try {
-            return unpackTo(cache().resolve(checksum).resolve("ottla"), packed, checksum);
+            return unpackTo(cache().resolve(checksum).resolve(program), packed, checksum);
         } catch (IOException | InvalidPathException unusable) {
-            Path target = Files.createTempDirectory("ottla-").resolve("ottla");
+            Path target = Files.createTempDirectory("ottla-").resolve(program);
             target.getParent().toFile().deleteOnExit();
             target.toFile().deleteOnExit();
             return unpackTo(target, packed, checksum);
@@ -98,7 +138,9 @@ final class Binary {
             if (!new BigInteger(1, digest.digest()).equals(new BigInteger(checksum, 16))) {
                 throw new OttlaException(packed + " does not have its checksum; fetch the jar again");
             }
-            Files.setPosixFilePermissions(part, PosixFilePermissions.fromString("rwx------"));
+            if (!isWindows()) {
+                Files.setPosixFilePermissions(part, PosixFilePermissions.fromString("rwx------"));
+            }
             if (!Files.isExecutable(part)) {
                 throw new IOException("no program may run in " + target.getParent());
             }
@@ -111,7 +153,7 @@ final class Binary {
     /** Never a folder with a known name that other users can write to, since they could plant a program there. */
     private static Path cache() throws IOException {
         Path chosen = Path.of(System.getenv().getOrDefault("XDG_CACHE_HOME", ""));
-        String usual = platform().startsWith("macos") ? "Library/Caches" : ".cache";
+        String usual = platform().startsWith("macos") ? "Library/Caches" : isWindows() ? "AppData/Local" : ".cache";
         Path cache = chosen.isAbsolute() ? chosen : Path.of(System.getProperty("user.home"), usual);
         // In a container the user often has no home, and Java then calls it "?".
         if (!cache.isAbsolute()) {

@@ -53,7 +53,8 @@ final class Child {
         command.command().addAll(arguments);
         command.environment().keySet().removeIf(name -> name.matches("(KAFKA|OTTLA)_.*|CLUSTER_ID"));
         // The data goes where that of an embedded Kafka would.
-        command.environment().put("TMPDIR", new File(System.getProperty("java.io.tmpdir")).getAbsolutePath());
+        String temporary = File.separatorChar == '/' ? "TMPDIR" : "TMP";
+        command.environment().put(temporary, new File(System.getProperty("java.io.tmpdir")).getAbsolutePath());
         return command;
     }
 
