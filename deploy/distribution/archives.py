@@ -53,6 +53,8 @@ def platform_tag(platform: Platform, binary: Path) -> str:
     """Promises no more than the binary keeps: its newest glibc symbol decides (PEP 600)."""
     if platform.system == "macos":
         return f"macosx_{oldest_macos(binary)}_0_{platform.machine.replace('aarch64', 'arm64')}"
+    if platform.system == "windows":
+        return "win_amd64"
     if platform == MUSL_X86_64:
         return f"musllinux_1_1_{platform.machine}"
     headers = output_of("readelf", "--dynamic", "--version-info", "--wide", binary)

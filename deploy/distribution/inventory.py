@@ -8,7 +8,7 @@ from pathlib import Path
 from image.checkout import REPOSITORY
 from image.debian import output_of
 
-from .platforms import MUSL_X86_64
+from .platforms import MUSL_X86_64, WINDOWS_X86_64
 from .project import Crate, dependencies
 
 LICENCE_FILE = re.compile(r"(un)?licen[cs]e|copying|copyright|notice", re.IGNORECASE)
@@ -27,7 +27,7 @@ C_LIBRARIES = {
     "lz4-sys": CLibrary("LZ4", "BSD-2-Clause", "liblz4/lib/LICENSE"),
     "zstd-sys": CLibrary("Zstandard", "BSD-3-Clause", "zstd/LICENSE"),
 }
-BINDINGS_ONLY = {"linux-raw-sys", "core-foundation-sys"}
+BINDINGS_ONLY = {"linux-raw-sys", "core-foundation-sys", "windows-sys"}
 
 
 @dataclass(frozen=True)
@@ -48,6 +48,9 @@ def components(targets: list[str]) -> list[Component]:
     if MUSL_X86_64.rust_target in targets:
         text = REPOSITORY / "deploy/distribution/musl/COPYRIGHT"
         found.append(Component("C library musl, in the static binary", "MIT", [text]))
+    if WINDOWS_X86_64.rust_target in targets:
+        text = REPOSITORY / "deploy/distribution/mingw/COPYING"
+        found.append(Component("C runtime MinGW-w64, in the binary for Windows", "ZPL-2.1", [text]))
     for crate in dependencies("normal,build", targets):
         if library := C_LIBRARIES.get(crate["name"]):
             title = f"C library {library.name}, from {crate['name']} {crate['version']}"

@@ -54,12 +54,12 @@ def write_npm_packages(release: Release, folder: Path, scratch: Path) -> None:
     own = json.loads((REPOSITORY / "package.json").read_text())
     kit = {key: own[key] for key in ("name", "description", "type", "engines")} | {"main": "dist/index.js", "types": "dist/index.d.ts"}
     for platform, binary in release.kit_binaries.items():
-        name = f"{kit['name']}-{platform.os}-{platform.node_arch}"
+        name = f"{kit['name']}-{platform.node_os}-{platform.node_arch}"
         # Yarn would otherwise keep the binary in a zip file, where it cannot be run.
         fields = {"name": name, "description": f"Ottla's binary for {platform.name}", "preferUnplugged": True}
         if platform == MUSL_X86_64:
             fields |= {"name": f"{name}-musl", "libc": ["musl"]}
-        pack({**fields, "os": [platform.os], "cpu": [platform.node_arch]}, {"ottla": binary, **documents_of(release)})
+        pack({**fields, "os": [platform.node_os], "cpu": [platform.node_arch]}, {platform.program: binary, **documents_of(release)})
     pack(kit, {"dist": tree / "dist", "LICENSE": REPOSITORY / "LICENSE", "README.md": KITS / "node/README.md"})
 
 
