@@ -15,11 +15,11 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        shard: [1, 2, 3, 4, 5, 6, 7, 8]
+        shard: [1, 2, 3, 4, 5, 6, 7, 8, 9]
     uses: ./.github/workflows/debian.yml
     with:
       name: shard-${{ matrix.shard }}
-      script: compat-tests/run --all --shard ${{ matrix.shard }}/8
+      script: compat-tests/run --all --shard ${{ matrix.shard }}/9
       keep: compat-tests/results.json
 
   long:

@@ -30,7 +30,7 @@ jobs:
         OTTLA_BINARY=$tuned compat-tests/run
         # The exit code 3 says that the chosen suites have passed.
         OTTLA_BINARY=$tuned compat-tests/run --only console,containers,flink,from-kafka,java-2.8.2,jvm,kafka-tests,librdkafka,torture || [ $? = 3 ]
-        for platform in linux-x86_64 linux-aarch64 linux-musl-x86_64 macos-aarch64 macos-x86_64; do
+        for platform in linux-x86_64 linux-aarch64 linux-musl-x86_64 macos-aarch64 macos-x86_64 windows-x86_64; do
           kit=$(deploy/tuned-build --kit "$platform")
           [[ $platform != linux*-x86_64 ]] || OTTLA_BINARY=$kit compat-tests/run --only differential,restart || [ $? = 3 ]
           kit_binaries+=("--kit-binary=$kit")
@@ -52,9 +52,37 @@ jobs:
         deploy/release "${GITHUB_REF_NAME#v}" --binary "$tuned" --only image --only tarball --output target/assets
       keep: target/assets
 
+  # This job has never run, and it is the first to start these binaries on their own systems.
+  laptops:
+    needs: x86-64-and-kits
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [macos-15, macos-15-intel, windows-2025]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v5
+        with:
+          name: files-x86-64-and-kits
+          path: dist
+      - uses: actions/setup-go@v6
+        with:
+          go-version: stable
+          cache: false
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 17
+      - run: compat-tests/kits/first/run dist
+        shell: bash
+
   # Only this job may write, and it runs none of the repository's code.
   draft:
-    needs: [x86-64-and-kits, arm64]
+    needs: [x86-64-and-kits, arm64, laptops]
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     permissions:

@@ -94,7 +94,7 @@ mod tests {
     use std::sync::LazyLock;
 
     /// The number of shards that the nightly workflow runs.
-    const SHARD_COUNT: usize = 8;
+    const SHARD_COUNT: usize = 9;
     const SHARD_MINUTES_MAX: u64 = 40;
 
     static ALL: LazyLock<Vec<Suite>> =

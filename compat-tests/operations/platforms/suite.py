@@ -48,11 +48,11 @@ def check_x86_64_kits():
 
 
 def check_macos_kits():
-    release_kits(cross_build("macos-aarch64", "--debug"), "macosx_1?_0_arm64")
+    release_kits(cross_build("macos-aarch64", "--debug"), "macosx_11_0_arm64")
 
 
 def check_intel_macos_kits():
-    release_kits(cross_build("macos-x86_64", "--debug"), "macosx_1*_x86_64")
+    release_kits(cross_build("macos-x86_64", "--debug"), "macosx_11_0_x86_64")
 
 
 def check_under_qemu(program):
@@ -80,4 +80,6 @@ check("arm64: the suites pass under qemu", check_under_qemu, arm64_binary)
 check("musl: the binary is static and is packed", release_kits, musl_binary, "musllinux_1_?_x86_64")
 check("musl: the suites pass", run_suites, musl_binary, MUSL_SUITES)
 check("portable: the suites pass on the code for macOS", check_portable_code)
+check("clippy: source and tests pass for Windows", cross_build, "windows-x86_64", "--clippy")
+check("clippy: source and tests pass for macOS", cross_build, "macos-aarch64", "--clippy")
 finish()
