@@ -454,7 +454,7 @@ fn reliance_of(data: &PartitionData) -> Reliance {
 }
 
 /// A former leader of a mirror may have skipped to its source's start without its followers. It would
-/// hide the records that their log has got below that.
+/// hide the records that their log has got below that. Only a leader before 0.5.0 does not say so.
 fn has_restarted_alone(
     partition: &Partition,
     position: FetchPosition,

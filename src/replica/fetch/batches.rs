@@ -78,6 +78,7 @@ impl BatchReadParams {
             max_bytes: self.max_bytes,
             current_leader_epoch: None,
             last_fetched_epoch: None,
+            log_start_offset: -1,
             reliance: Reliance::NONE,
             high_watermark: Offset::MAX,
         };

@@ -74,6 +74,7 @@ impl FetchPartition {
             max_bytes,
             current_leader_epoch: self.current_leader_epoch,
             last_fetched_epoch: self.last_fetched_epoch,
+            log_start_offset: self.log_start_offset,
             reliance: self.reliance,
             high_watermark: self.high_watermark,
         }
@@ -210,7 +211,7 @@ impl ReplicaReader {
             let TopicRef::Known(topic) = &request.topic else { continue };
             let Ok(partition) = topic.partition(request.partition) else { continue };
             let position = request.read_params(params, 0);
-            if partition.record_follower_fetch(follower, &position, request.log_start_offset) {
+            if partition.record_follower_fetch(follower, &position) {
                 self.isr_manager.watch(&partition);
             }
         }

@@ -116,6 +116,11 @@ impl Followers {
         self.iter().find(|follower| follower.id == id)
     }
 
+    /// Whether `id` is in the ISR, or has been proposed for it.
+    pub fn is_member(&self, id: BrokerId) -> bool {
+        self.get(id).is_some_and(|it| it.membership == Membership::Member)
+    }
+
     pub fn partition_epoch(&self) -> i32 {
         self.partition_epoch
     }

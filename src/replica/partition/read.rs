@@ -85,6 +85,8 @@ pub struct PartitionReadParams<'a> {
     pub max_bytes: usize,
     pub current_leader_epoch: Option<LeaderEpoch>,
     pub last_fetched_epoch: Option<LeaderEpoch>,
+    /// Where a follower's log starts.
+    pub log_start_offset: Offset,
     /// What a follower's gaps have given way to, if that lies beyond its end.
     pub reliance: Reliance,
     /// A follower's own high watermark if it wants to learn of a higher one at once, else the
@@ -265,21 +267,16 @@ impl Partition {
         &self,
         follower: &FollowerFetch,
         params: &PartitionReadParams<'_>,
-        start_offset: Offset,
     ) -> bool {
         let Some(broker) = &follower.registration else { return false };
         self.with_state(|state, wakeups| {
             let copied_below = state.role().copied_epochs_end();
+            let is_unproven = is_unproven(state, follower.id, params);
             let Ok(log) = state.leader_log_in_epoch(params.current_leader_epoch) else {
                 return false;
             };
             let leader_end_offset = log.end_offset();
-            // A mirror's former leader may have skipped there alone, and then fetches all anew.
-            let has_skipped = params.last_fetched_epoch.is_none()
-                && log.copy_id().is_some()
-                && start_offset == params.fetch_offset
-                && start_offset > log.start_offset();
-            if has_skipped || !matches!(check_position(log, params, copied_below), Ok(None)) {
+            if is_unproven || !matches!(check_position(log, params, copied_below), Ok(None)) {
                 return false;
             }
             let is_eligible = broker.is_active()
@@ -288,7 +285,7 @@ impl Partition {
                 is_below_min_isr: state.role().isr().len() < state.role().min_isr(&self.config()),
                 id: broker.id,
                 end_offset: params.fetch_offset,
-                start_offset,
+                start_offset: params.log_start_offset,
                 eligible_epoch: is_eligible.then_some(broker.epoch),
                 leader_end_offset,
                 isr_entry_offset: state.isr_entry_offset(),
@@ -337,6 +334,9 @@ impl Partition {
             }
             FetchReader::Follower(follower) => {
                 is_throttled = self.check_follower(state, follower.id, epoch)?;
+                if is_unproven(state, follower.id, params) {
+                    return Ok((start_over(state.leader_log()?, params, high_watermark), None));
+                }
                 copied_below = state.role().copied_epochs_end();
                 state.leader_log()?
             }
@@ -420,6 +420,33 @@ fn plan_until(
         }
     };
     plan.map_err(ReplicaError::from_storage_error)
+}
+
+/// Whether a follower's log is empty, and may begin after records that it never had. It names no epoch,
+/// so an unclean election may have replaced those that it has deleted. The former leader of a mirror may
+/// also have skipped there alone.
+#[inline]
+fn is_unproven(state: &PartitionState, id: BrokerId, params: &PartitionReadParams<'_>) -> bool {
+    if params.last_fetched_epoch.is_some() || params.log_start_offset != params.fetch_offset {
+        return false;
+    }
+    let is_complete = state.followers().is_some_and(|it| it.is_member(id))
+        || state.role().partition.elr.contains(&id);
+    state.log().is_some_and(|log| {
+        log.start_offset() < params.fetch_offset && (!is_complete || log.copy_id().is_some())
+    })
+}
+
+/// Tells a follower that none of its log is the leader's.
+#[cold]
+fn start_over(
+    log: &mut Log,
+    params: &PartitionReadParams<'_>,
+    high_watermark: Offset,
+) -> LogReadInfo {
+    reached!("empty follower that starts over");
+    let diverging_epoch = Some((LeaderEpoch(0), 0));
+    LogReadInfo { diverging_epoch, ..LogReadInfo::without_records(log, params, high_watermark) }
 }
 
 /// A consumer may come from a mirror's source before its records do. It has to wait, not reset.

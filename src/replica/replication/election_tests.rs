@@ -146,22 +146,31 @@ async fn nobody_becomes_electable_at_a_high_watermark_that_stands_still() {
     }
 }
 
-/// Such a replica has skipped to its source's start alone, and is about to fetch all records.
+/// Such a replica has skipped to its source's start alone, or has deleted records that the leader has
+/// replaced since. It must fetch all that the leader has.
 #[tokio::test(start_paused = true)]
-async fn an_empty_copy_that_begins_at_the_leaders_end_has_not_caught_up() {
-    let mut node = node(2, &[1, 2], &[]);
-    replicate(&node, position(&node), &[stored(0, 0)], 1);
-    let MetadataRecord::Partition(leading) = partition_record(1, 0, 1, &[1, 2, 3]) else {
-        panic!()
-    };
-    let mirror = vec![PartitionMirror { opening_epoch: 1, ..Default::default() }];
-    let leading =
-        PartitionRecord { isr: vec![1], leader_epoch: 1, partition_epoch: 9, mirror, ..leading };
-    node.apply(vec![leading.into()]);
-    for start_offset in [1, 0] {
-        let mut params = follower_params(&node, 2, 1);
-        params.partitions[0].log_start_offset = start_offset;
-        node.replicas.reader.fetch(params).await;
-        assert_eq!(proposal(&node).is_some(), start_offset == 0);
+async fn an_empty_log_that_begins_at_the_leaders_end_has_not_caught_up() {
+    for mirror in [vec![PartitionMirror { opening_epoch: 1, ..Default::default() }], Vec::new()] {
+        let mut node = node(2, &[1, 2], &[]);
+        replicate(&node, position(&node), &[stored(0, 0)], 1);
+        let MetadataRecord::Partition(leading) = partition_record(1, 0, 1, &[1, 2, 3]) else {
+            panic!()
+        };
+        let leading = PartitionRecord {
+            isr: vec![1],
+            leader_epoch: 1,
+            partition_epoch: 9,
+            mirror,
+            ..leading
+        };
+        node.apply(vec![leading.into()]);
+        for start_offset in [1, 0] {
+            let mut params = follower_params(&node, 2, 1);
+            params.partitions[0].log_start_offset = start_offset;
+            let read =
+                node.replicas.reader.fetch(params).await.partitions.remove(0).result.unwrap();
+            assert_eq!(read.diverging_epoch.is_some(), start_offset == 1);
+            assert_eq!(proposal(&node).is_some(), start_offset == 0);
+        }
     }
 }

@@ -215,6 +215,7 @@ impl SharePartition {
             max_bytes: 0,
             current_leader_epoch: Some(self.leader_epoch),
             last_fetched_epoch: None,
+            log_start_offset: -1,
             reliance: Reliance::NONE,
             high_watermark: Offset::MAX,
         };
