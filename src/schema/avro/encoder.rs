@@ -11,6 +11,9 @@ use crate::limits::excerpt;
 use crate::record::{Notation, double, float};
 use crate::{Result, SchemaError};
 
+/// Each `{}` in an array may stand for large defaults.
+const DEFAULTED_BYTES_MAX: usize = 4 << 20;
+
 impl Schema {
     pub fn encode(&self, json: &str, notation: Notation) -> Result<Vec<u8>> {
         let value = Json::record(json)?;
@@ -45,8 +48,11 @@ impl Schema {
             }
             (Kind::Record { fields, .. }, Json::Object(members)) => {
                 for (name, field, value) in field_values(fields, members, notation)? {
-                    self.write(field, value, notation, out)
-                        .map_err(|error| error.within("field", name))?;
+                    let written = match value {
+                        FieldValue::Given(value) => self.write(field, value, notation, out),
+                        FieldValue::Default(value) => self.write_default(field, value, out),
+                    };
+                    written.map_err(|error| error.within("field", name))?;
                 }
             }
             (Kind::Union(branches), _) => {
@@ -58,23 +64,50 @@ impl Schema {
         }
         Ok(())
     }
+
+    /// A default names no branch of its union, and has the values of logical types as they are stored.
+    fn write_default(&self, id: TypeId, value: &Json, out: &mut Vec<u8>) -> Result<()> {
+        if out.len() > DEFAULTED_BYTES_MAX {
+            return Err(SchemaError::new(
+                "it is missing, and the record is too large for defaults".to_owned(),
+            ));
+        }
+        let other = match &self.types[id].kind {
+            Kind::Union(branches) if !matches!(value, Json::Null) => {
+                branches.iter().enumerate().find(|(_, (name, _))| *name != "null")
+            }
+            _ => None,
+        };
+        other.inspect(|(index, _)| write_long(out, *index as i64));
+        self.write(other.map_or(id, |(_, (_, branch))| *branch), value, Notation::Java, out)
+    }
 }
 
-/// No default fills a gap. Java's notation ignores unknown members after the last field.
+enum FieldValue<'a> {
+    Given(&'a Json),
+    Default(&'a Json),
+}
+
+/// Only the plain notation fills a gap with a default. Java's notation ignores unknown members after the last field.
 fn field_values<'a>(
     fields: &'a Fields,
     members: &'a Members,
     notation: Notation,
-) -> Result<Vec<(&'a str, TypeId, &'a Json)>> {
+) -> Result<Vec<(&'a str, TypeId, FieldValue<'a>)>> {
     let mut values = Vec::new();
     let mut is_used = vec![false; members.len()];
     for (name, field) in fields {
         let by_alias = || field.annotations.aliases.iter().find_map(|it| members.get_index_of(it));
         let index = members.get_index_of(name).or_else(by_alias).filter(|index| !is_used[*index]);
-        let index =
-            index.ok_or_else(|| SchemaError::new(format!("the field {name} is missing")))?;
-        is_used[index] = true;
-        values.push((name.as_str(), field.type_id, &members[index]));
+        let value = match (index, &field.default) {
+            (Some(index), _) => {
+                is_used[index] = true;
+                FieldValue::Given(&members[index])
+            }
+            (None, Some(default)) if notation == Notation::Plain => FieldValue::Default(default),
+            _ => return Err(SchemaError::new(format!("the field {name} is missing"))),
+        };
+        values.push((name.as_str(), field.type_id, value));
     }
     let heeded = if notation == Notation::Java { fields.len() } else { members.len() };
     match members.keys().zip(is_used).take(heeded).find(|(_, is_used)| !is_used) {

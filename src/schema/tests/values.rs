@@ -197,6 +197,15 @@ fn people_see_an_avro_float_as_they_wrote_it() {
 }
 
 #[test]
+fn people_may_leave_out_an_avro_field_that_has_a_default() {
+    let text = "{'type':'record','name':'R','fields':[{'name':'a','type':'int','default':7},\
+        {'name':'b','type':['null','int'],'default':null},{'name':'c','type':['int','null'],'default':1}]}";
+    let schema = parse(Avro, text, &[]).unwrap();
+    assert_eq!(schema.encode_plain("{}", None).unwrap(), [14, 0, 0, 2]);
+    assert_refused(schema.encode_plain(&quoted("{'d':1}"), None), "no field d");
+}
+
+#[test]
 fn avro_refuses_what_it_would_have_to_round_or_drop() {
     for (text, json, reason) in [
         ("'float'", "1e39", "is no float"),
