@@ -136,8 +136,16 @@ impl<'a> ApplicationReset<'a> {
 
     /// Kafka's tool does not see such a group, and would delete the topics of a running application.
     fn check_streams_group(&mut self) -> ToolResult {
-        let described = streams_topics::describe(&mut self.admin, self.id, false);
-        if described.is_ok_and(|group| !group.members.is_empty()) {
+        let members = match streams_topics::describe(&mut self.admin, self.id, false) {
+            Err(cause)
+                if cause.is(ErrorCode::GroupIdNotFound)
+                    || cause.is(ErrorCode::UnsupportedVersion) =>
+            {
+                return Ok(());
+            }
+            described => described?.members,
+        };
+        if !members.is_empty() {
             return Err(still_active(format!(
                 "Streams group '{}' is still active. Stop all running application instances, and wait \
                  until their sessions have expired.",
@@ -305,15 +313,19 @@ impl<'a> ApplicationReset<'a> {
                  of all internal topics that can be deleted.",
             ));
         }
+        let count = if specified.is_empty() { topics.len() } else { specified.len() };
         let (kind, topics) = match specified.is_empty() {
             true => ("inferred", self.without_other_applications(topics)),
             false => ("specified", specified.into_iter().map(str::to_owned).collect()),
         };
+        let has_all = topics.len() == count;
         writeln!(self.out, "Deleting {kind} internal topics [{}]", topics.join(", "))?;
         if !self.options.has("dry-run") {
             self.admin.delete_topics(&BTreeSet::from_iter(topics))?;
         }
-        writeln!(self.out, "Done.")
+        writeln!(self.out, "Done.")?;
+        // If a changelog of this application has stayed, its next run would count twice.
+        if has_all { Ok(()) } else { Err(ToolError::Exit(1)) }
     }
 
     /// The topics of the application `shop-v2` also look like those of `shop`.
