@@ -51,7 +51,7 @@ class Billing(threading.Thread):
 class DiesOfTombstones(Billing):
     def handle(self, order: Message) -> None:
         if order.value() not in self.billed:
-            self.bill(order.value())  # type: ignore[arg-type]
+            self.bill(order.value())
 
 
 class MisspellsItsTopic(Billing):

@@ -54,8 +54,9 @@ def test_a_repeated_order_is_billed_once(ottla_broker):
 
 @finds(billing.DiesOfAFailedCommit)
 def test_it_survives_a_rebalance(ottla_broker):
-    ottla_broker.evict("billing")
+    eviction = ottla_broker.evict("billing")
     ottla_broker.seed(ORDERS)
+    ottla_broker.requests(fault=eviction, min=1)
     ottla_broker.wait_until_caught_up("billing", wait=WAIT)
 
 

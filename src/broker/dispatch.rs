@@ -334,6 +334,7 @@ impl Service for Dispatcher {
     fn disconnection(
         &self,
         listener: &ListenerInfo,
+        peer: SocketAddr,
     ) -> Option<Pin<Box<dyn Future<Output = ()> + Send>>> {
         let hooks = self.role.test_hooks.as_ref()?;
         // The nodes of a local cluster have a listener to themselves.
@@ -341,7 +342,7 @@ impl Service for Dispatcher {
         if config.ottla.brokers.is_some() && *listener.name == *config.listeners.inter_broker {
             return None;
         }
-        Some(Box::pin(hooks.gate.disconnection()))
+        Some(Box::pin(hooks.gate.disconnection((self.role.id, peer))))
     }
 }
 

@@ -176,6 +176,7 @@ pub trait Service: Send + Sync + 'static {
     fn disconnection(
         &self,
         _listener: &ListenerInfo,
+        _peer: SocketAddr,
     ) -> Option<Pin<Box<dyn Future<Output = ()> + Send>>> {
         None
     }

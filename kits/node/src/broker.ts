@@ -217,8 +217,9 @@ export class Broker {
   }
 
   async #wait<T>(route: string, options: Wait, subject: object): Promise<T> {
-    const { waitMs = WAIT_MS } = fieldsOf("options", options);
-    return this.#post(`/test/${route}`, stringify(snakeCased({ ...options, ...subject, waitMs })), waitMs);
+    // The broker's errors name the option `wait_ms`, so that must work too.
+    const fields = { wait_ms: WAIT_MS, ...snakeCased({ ...fieldsOf("options", options), ...subject }) };
+    return this.#post(`/test/${route}`, stringify(fields), fields.wait_ms ?? WAIT_MS);
   }
 
   async #post<T>(path: string, body: string, waitMs = 0): Promise<T> {

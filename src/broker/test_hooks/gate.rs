@@ -1,16 +1,38 @@
 //! Holds the requests of clients while a test resets, snapshots or restores the brokers (D32).
 
+use std::collections::BTreeMap;
 use std::future::Future;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::watch;
 
+use ottla_base::common::{BrokerId, lock};
 use ottla_protocol::api::ApiKey;
 
 #[derive(Default)]
 pub struct RequestGate {
     state: watch::Sender<GateState>,
     disconnections: watch::Sender<()>,
+    connections: Connections,
 }
+
+/// A node, and the address of its client.
+pub type ConnectionId = (BrokerId, SocketAddr);
+
+type Connections = Arc<Mutex<BTreeMap<ConnectionId, ConnectionUse>>>;
+
+/// What a connection has been used for. It only rises.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum ConnectionUse {
+    Other,
+    Membership,
+    /// Its client remembers something of the topics, which a restore makes untrue.
+    Topics,
+}
+
+/// Keeps a connection among the known ones.
+struct ConnectionEntry(Connections, ConnectionId);
 
 #[derive(Default)]
 struct GateState {
@@ -35,15 +57,33 @@ impl RequestGate {
         let _ = self.state.subscribe().wait_for(|state| state.hold_count > 0).await;
     }
 
-    /// Has all connections of clients close, once their received requests are answered.
+    /// Has the connections of clients close, once their received requests are answered. Those that only
+    /// keep a member in its group stay, because Java's consumer sends its LeaveGroup only once.
     pub fn disconnect_clients(&self) {
         self.disconnections.send_replace(());
     }
 
-    /// Completes at the next [`Self::disconnect_clients`].
-    pub(crate) fn disconnection(&self) -> impl Future<Output = ()> + Send + use<> {
+    /// Completes when [`Self::disconnect_clients`] closes this new connection.
+    pub(crate) fn disconnection(
+        &self,
+        id: ConnectionId,
+    ) -> impl Future<Output = ()> + Send + use<> {
         let mut receiver = self.disconnections.subscribe();
-        async move { drop(receiver.changed().await) }
+        lock(&self.connections).insert(id, ConnectionUse::Other);
+        let entry = ConnectionEntry(self.connections.clone(), id);
+        async move { while receiver.changed().await.is_ok() && entry.is_for_membership() {} }
+    }
+
+    pub(super) fn note_request(&self, id: ConnectionId, key: ApiKey) {
+        use ApiKey::*;
+        let usage = match key {
+            JoinGroup | Heartbeat | ConsumerGroupHeartbeat | StreamsGroupHeartbeat => {
+                ConnectionUse::Membership
+            }
+            Metadata | Produce | Fetch | ShareFetch | ListOffsets => ConnectionUse::Topics,
+            _ => return,
+        };
+        lock(&self.connections).entry(id).and_modify(|known| *known = usage.max(*known));
     }
 
     /// Waits until the gate is open. A request that waits for other clients gets no pass, because
@@ -71,6 +111,18 @@ impl GateHold {
     /// for its acknowledgement.
     pub async fn drained(&self) {
         let _ = self.0.subscribe().wait_for(|state| state.request_count == 0).await;
+    }
+}
+
+impl ConnectionEntry {
+    fn is_for_membership(&self) -> bool {
+        lock(&self.0).get(&self.1) == Some(&ConnectionUse::Membership)
+    }
+}
+
+impl Drop for ConnectionEntry {
+    fn drop(&mut self) {
+        lock(&self.0).remove(&self.1);
     }
 }
 
@@ -115,11 +167,28 @@ mod tests {
         assert!(is_ready(later));
     }
 
+    fn connection(port: u16) -> ConnectionId {
+        (BrokerId(1), SocketAddr::from(([127, 0, 0, 1], port)))
+    }
+
     #[tokio::test]
     async fn a_disconnection_spares_the_connections_that_come_later() {
         let gate = RequestGate::default();
-        let before = gate.disconnection();
+        let before = gate.disconnection(connection(1));
         gate.disconnect_clients();
-        assert!(is_ready(pin!(before)) && !is_ready(pin!(gate.disconnection())));
+        assert!(is_ready(pin!(before)) && !is_ready(pin!(gate.disconnection(connection(2)))));
+    }
+
+    #[tokio::test]
+    async fn a_disconnection_spares_a_connection_that_only_keeps_a_member_in_its_group() {
+        use ApiKey::{Fetch, Heartbeat, OffsetCommit};
+        let gate = RequestGate::default();
+        for (keys, is_closed) in [([Heartbeat, OffsetCommit], false), ([Fetch, Heartbeat], true)] {
+            let disconnection = gate.disconnection(connection(1));
+            keys.into_iter().for_each(|key| gate.note_request(connection(1), key));
+            gate.disconnect_clients();
+            assert_eq!(is_ready(pin!(disconnection)), is_closed);
+        }
+        assert!(lock(&gate.connections).is_empty());
     }
 }

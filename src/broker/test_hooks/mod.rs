@@ -79,6 +79,9 @@ impl TestHooks {
     /// Like [`Self::inject`]. The list of faults shows it as one without an effect.
     pub fn evict(&self, eviction: Eviction) -> Result<u64, InvalidParams> {
         let Eviction { group, client_id, count } = eviction;
+        if group.is_empty() {
+            return Err(InvalidParams("`group` is empty".to_owned()));
+        }
         let matching = RequestMatch { group: Some(group), client_id, ..RequestMatch::default() };
         let fault = Fault { matching, count, ..Fault::default() };
         self.rules.add(&fault, Effect::Evict, |key| self.check_offered(key))

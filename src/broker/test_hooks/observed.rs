@@ -39,9 +39,11 @@ impl ObservedCall {
         let request = RequestSummary {
             node: broker.id.0,
             client_id: incoming.header.client_id.as_deref().unwrap_or_default().to_owned(),
+            client_port: incoming.peer.port(),
             items: request_items(&incoming.header, &incoming.body, &image, Extent::All),
             committing_member: committing_member(incoming),
         };
+        hooks.positions.note_arrival(incoming.header.key, &request);
         let header = RequestHeader { client_id: None, ..incoming.header };
         let (hooks, time_ms) = (hooks.clone(), broker.env.clock.wall_ms());
         let reset_count = hooks.rules.reset_count();

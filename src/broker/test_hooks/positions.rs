@@ -2,38 +2,60 @@
 //!
 //! A consumer that gets a partition asks for its group's offset. Without one it lists the partition's
 //! offsets, and then fetches from one of them. Only the first request names the group, so the others
-//! are recognized by their client id.
+//! are recognized by their client id. Several consumers may share that, as librdkafka's do by default.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use super::recent_ids::RecentIds;
 use super::selection::RequestSummary;
 use crate::items::Item;
-use ottla_base::common::{Offset, TopicPartition, lock};
+use ottla_base::common::{Offset, TopicName, TopicPartition, lock};
 use ottla_coordinator::group::{GroupId, GroupOffset};
 use ottla_protocol::api::ApiKey;
 
 /// Beyond this, the notes begin anew.
 const POSITIONS_MAX: usize = 200_000;
-/// Some clients list both ends of a partition.
-const LISTED_OFFSETS_MAX: usize = 4;
+/// How many connections and offsets a search remembers.
+const SEARCH_ITEMS_MAX: usize = 64;
+
+/// A node, and the port of its client.
+type Connection = (i32, u16);
 
 /// What is known of one group in one partition.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Copy, Default)]
 pub struct GroupPosition {
     /// The lowest offset at which a member has begun.
     pub first_offset: Option<Offset>,
-    /// When a consumer last asked where to read, and was told.
+    /// Another group with the same client id has begun elsewhere, and either may be this one.
+    pub is_ambiguous: bool,
+    /// When a consumer last asked for the group's offset.
+    pub asked_ms: Option<i64>,
+    /// When it was told where to read.
     pub answered_ms: Option<i64>,
-    search: Option<OffsetSearch>,
+    /// Somebody waits for the partition's offsets.
+    pub is_listing: bool,
 }
 
-/// A consumer that has found no committed offset, and has not fetched yet.
-#[derive(Debug, Clone)]
+#[derive(Default)]
+struct PositionNotes {
+    position: GroupPosition,
+    search: Option<OffsetSearch>,
+    has_committed: bool,
+}
+
+/// A consumer that has found no committed offset, and whose first fetch is not known yet.
+#[derive(Default)]
 struct OffsetSearch {
     client_id: Arc<str>,
-    listed_offsets: Vec<Offset>,
+    /// How many other groups have searched under the same client id meanwhile.
+    rival_count: usize,
+    askers: BTreeSet<Connection>,
+    listed_offsets: BTreeSet<Offset>,
+    /// The first of the listed offsets that each connection has fetched.
+    beginnings: BTreeMap<Connection, Offset>,
+    /// A consumer that seeks lists nothing.
+    lowest_fetch: Option<Offset>,
 }
 
 #[derive(Default)]
@@ -41,32 +63,75 @@ pub struct GroupPositions(Mutex<Notes>);
 
 #[derive(Default)]
 struct Notes {
-    partitions: BTreeMap<TopicPartition, BTreeMap<GroupId, GroupPosition>>,
+    partitions: BTreeMap<TopicPartition, BTreeMap<GroupId, PositionNotes>>,
     position_count: usize,
+    /// How many ListOffsets are under way.
+    listings: BTreeMap<TopicPartition, usize>,
     transactional_groups: RecentIds,
 }
 
-impl GroupPosition {
-    fn begin_at(&mut self, offset: Offset) {
-        self.first_offset = Some(self.first_offset.map_or(offset, |it| it.min(offset)));
-        self.search = None;
+impl OffsetSearch {
+    fn is_answered(&self) -> bool {
+        self.askers.len() > self.rival_count
     }
 
-    fn note_read(&mut self, key: ApiKey, client_id: &str, offset: Offset, time_ms: i64) {
-        let Some(search) = self.search.as_mut().filter(|it| *it.client_id == *client_id) else {
-            return;
-        };
-        if key == ApiKey::ListOffsets && search.listed_offsets.len() < LISTED_OFFSETS_MAX {
-            search.listed_offsets.push(offset);
-            self.answered_ms = Some(time_ms);
-        } else if key == ApiKey::Fetch && search.listed_offsets.contains(&offset) {
-            self.begin_at(offset);
+    fn first_offset(&self) -> Option<Offset> {
+        self.beginnings.values().copied().min().or(self.lowest_fetch)
+    }
+}
+
+impl PositionNotes {
+    fn current(&self) -> GroupPosition {
+        let searched = self.search.as_ref().and_then(OffsetSearch::first_offset);
+        let first_offset = self.position.first_offset.into_iter().chain(searched).min();
+        GroupPosition { first_offset, ..self.position }
+    }
+
+    fn begin_at(&mut self, offset: Offset) {
+        let first_offset = &mut self.position.first_offset;
+        *first_offset = Some(first_offset.map_or(offset, |it| it.min(offset)));
+    }
+
+    fn end_search(&mut self) {
+        let Some(search) = self.search.take() else { return };
+        // Without a fetch to go by, the offsets that it commits must not pass for its beginning.
+        self.begin_at(search.first_offset().unwrap_or(0));
+        self.position.is_ambiguous |=
+            search.beginnings.values().min() < search.beginnings.values().max();
+    }
+
+    fn search_of(&mut self, client_id: &str) -> Option<&mut OffsetSearch> {
+        self.search.as_mut().filter(|it| *it.client_id == *client_id)
+    }
+
+    fn note_listing(&mut self, request: &RequestSummary, offset: Offset, time_ms: i64) {
+        let Some(search) = self.search_of(&request.client_id) else { return };
+        let connection = (request.node, request.client_port);
+        // Some clients list both ends.
+        let is_own = search.askers.contains(&connection) || !search.is_answered();
+        if is_own && search.listed_offsets.len().max(search.askers.len()) < SEARCH_ITEMS_MAX {
+            search.askers.insert(connection);
+            search.listed_offsets.insert(offset);
+            if search.is_answered() {
+                self.position.answered_ms = Some(time_ms);
+            }
+        }
+    }
+
+    fn note_fetch(&mut self, request: &RequestSummary, offset: Offset) {
+        let Some(search) = self.search_of(&request.client_id) else { return };
+        search.lowest_fetch = Some(search.lowest_fetch.map_or(offset, |it| it.min(offset)));
+        if search.listed_offsets.contains(&offset) {
+            search.beginnings.entry((request.node, request.client_port)).or_insert(offset);
+        }
+        if search.beginnings.len() > search.rival_count.min(SEARCH_ITEMS_MAX) {
+            self.end_search();
         }
     }
 }
 
 impl Notes {
-    fn position(&mut self, group: &GroupId, partition: TopicPartition) -> &mut GroupPosition {
+    fn position(&mut self, group: &GroupId, partition: TopicPartition) -> &mut PositionNotes {
         if self.position_count >= POSITIONS_MAX {
             (self.partitions, self.position_count) = Default::default();
         }
@@ -74,57 +139,119 @@ impl Notes {
         self.position_count += usize::from(!groups.contains_key(group));
         groups.entry(group.clone()).or_default()
     }
+
+    fn groups_in(&mut self, name: &TopicPartition) -> impl Iterator<Item = &mut PositionNotes> {
+        self.partitions.get_mut(name).into_iter().flat_map(BTreeMap::values_mut)
+    }
+
+    fn begin_search(&mut self, group: &GroupId, partition: TopicPartition, client_id: &str) {
+        let notes = self.position(group, partition.clone());
+        // The group or the topic has been deleted since.
+        if notes.has_committed {
+            *notes = PositionNotes::default();
+        }
+        if notes.search_of(client_id).is_some() {
+            return;
+        }
+        notes.position.first_offset = notes.current().first_offset;
+        notes.search = None;
+        let others = self.groups_in(&partition).filter_map(|it| it.search_of(client_id));
+        let rivals = others.filter(|it| !it.is_answered());
+        let rival_count = rivals.map(|it| it.rival_count += 1).count();
+        let search =
+            OffsetSearch { client_id: client_id.into(), rival_count, ..Default::default() };
+        self.position(group, partition).search = Some(search);
+    }
+
+    /// Admin clients ask for a group's offsets too, so a committed one can only lower its beginning.
+    fn note_offset_fetch(&mut self, item: &Item, client_id: &str, time_ms: i64) {
+        let (Some(group), Some((partition, offset))) = (&item.group, result_of(item)) else {
+            return;
+        };
+        if offset < 0 {
+            self.begin_search(group, partition.clone(), client_id);
+        }
+        let notes = self.position(group, partition);
+        notes.position.asked_ms = Some(time_ms);
+        if offset >= 0 {
+            notes.end_search();
+            notes.begin_at(offset);
+        }
+    }
+
+    fn note_commit(&mut self, item: &Item) {
+        let (Some(group), Some((partition, _))) = (&item.group, result_of(item)) else { return };
+        let notes = self.position(group, partition);
+        notes.end_search();
+        notes.has_committed = true;
+    }
+
+    fn end_listing(&mut self, partition: &TopicPartition) {
+        let count = self.listings.remove(partition).unwrap_or(0);
+        self.listings.extend((count > 1).then(|| (partition.clone(), count - 1)));
+    }
 }
 
-fn partition_of(item: &Item) -> Option<(TopicPartition, Offset)> {
-    let partition = TopicPartition::new(item.topic.clone()?, item.partition?);
-    Some((partition, item.offset.filter(|_| item.error_code == 0)?))
+fn partition_of(item: &Item) -> Option<TopicPartition> {
+    Some(TopicPartition::new(item.topic.clone()?, item.partition?))
+}
+
+fn result_of(item: &Item) -> Option<(TopicPartition, Offset)> {
+    Some((partition_of(item)?, item.offset.filter(|_| item.error_code == 0)?))
 }
 
 impl GroupPositions {
+    pub(super) fn note_arrival(&self, key: ApiKey, request: &RequestSummary) {
+        if key == ApiKey::ListOffsets {
+            let mut notes = lock(&self.0);
+            for partition in request.items.iter().filter_map(partition_of) {
+                *notes.listings.entry(partition).or_default() += 1;
+            }
+        }
+    }
+
     /// Takes a request whose items have their results.
     pub(super) fn note(&self, key: ApiKey, request: &RequestSummary, time_ms: i64) {
+        let (mut notes, items) = (lock(&self.0), request.items.iter());
         match key {
-            ApiKey::OffsetFetch => self.note_offset_fetch(request, time_ms),
-            ApiKey::ListOffsets | ApiKey::Fetch => self.note_reads(key, request, time_ms),
+            ApiKey::OffsetFetch => {
+                items.for_each(|item| notes.note_offset_fetch(item, &request.client_id, time_ms));
+            }
+            ApiKey::ListOffsets => {
+                items.clone().filter_map(partition_of).for_each(|it| notes.end_listing(&it));
+                for (partition, offset) in items.filter_map(result_of) {
+                    let groups = notes.groups_in(&partition);
+                    groups.for_each(|it| it.note_listing(request, offset, time_ms));
+                }
+            }
+            ApiKey::Fetch => {
+                for (partition, offset) in items.filter_map(result_of) {
+                    notes.groups_in(&partition).for_each(|it| it.note_fetch(request, offset));
+                }
+            }
+            ApiKey::OffsetCommit if request.committing_member.is_some() => {
+                items.for_each(|item| notes.note_commit(item));
+            }
             ApiKey::TxnOffsetCommit => {
-                let group = request.items.first().and_then(|item| item.group.clone());
-                lock(&self.0).transactional_groups.extend(group);
+                notes.transactional_groups.extend(items.take(1).filter_map(|it| it.group.clone()));
             }
             _ => {}
         }
     }
 
-    fn note_offset_fetch(&self, request: &RequestSummary, time_ms: i64) {
-        let (mut notes, client_id) = (lock(&self.0), Arc::<str>::from(&*request.client_id));
-        for item in &request.items {
-            let (Some(group), Some((partition, offset))) = (&item.group, partition_of(item)) else {
-                continue;
-            };
-            let position = notes.position(group, partition);
-            if offset >= 0 {
-                position.begin_at(offset);
-                position.answered_ms = Some(time_ms);
-            } else {
-                let client_id = client_id.clone();
-                position.search = Some(OffsetSearch { client_id, listed_offsets: Vec::new() });
-            }
-        }
-    }
-
-    fn note_reads(&self, key: ApiKey, request: &RequestSummary, time_ms: i64) {
-        let mut notes = lock(&self.0);
-        for (partition, offset) in request.items.iter().filter_map(partition_of) {
-            let groups = notes.partitions.get_mut(&partition).into_iter();
-            for position in groups.flat_map(BTreeMap::values_mut) {
-                position.note_read(key, &request.client_id, offset, time_ms);
-            }
-        }
-    }
-
     pub fn get(&self, group: &str, partition: &TopicPartition) -> GroupPosition {
         let notes = lock(&self.0);
-        notes.partitions.get(partition).and_then(|it| it.get(group)).cloned().unwrap_or_default()
+        let found = notes.partitions.get(partition).and_then(|it| it.get(group));
+        let is_listing = notes.listings.contains_key(partition);
+        GroupPosition { is_listing, ..found.map(PositionNotes::current).unwrap_or_default() }
+    }
+
+    /// The topics in which the group's offsets have been asked for.
+    pub fn topics_of(&self, group: &str) -> BTreeSet<TopicName> {
+        let notes = lock(&self.0);
+        let is_read = |it: &PositionNotes| it.position.asked_ms.is_some();
+        let found = notes.partitions.iter().filter(|it| it.1.get(group).is_some_and(is_read));
+        found.map(|(partition, _)| partition.topic.clone()).collect()
     }
 
     /// Whether the group has committed offsets in a transaction.
@@ -136,8 +263,17 @@ impl GroupPositions {
     pub fn begin_anew(&self, offsets: &[GroupOffset]) {
         let mut notes = lock(&self.0);
         notes.transactional_groups = RecentIds::default();
-        let positions = notes.partitions.values_mut().flat_map(BTreeMap::values_mut);
-        positions.for_each(|position| position.first_offset = None);
+        let kept =
+            BTreeSet::from_iter(offsets.iter().map(|it| (&it.group_id, &it.partition.topic)));
+        for (partition, groups) in &mut notes.partitions {
+            for (group, old) in groups {
+                let GroupPosition { asked_ms, answered_ms, .. } = old.position;
+                let asked_ms = asked_ms.filter(|_| kept.contains(&(group, &partition.topic)));
+                old.position = GroupPosition { asked_ms, answered_ms, ..GroupPosition::default() };
+                old.has_committed = false;
+                old.search.take_if(|it| it.first_offset().is_some());
+            }
+        }
         for GroupOffset { group_id, partition, offset, .. } in offsets {
             notes.position(group_id, partition.clone()).begin_at(*offset);
         }
@@ -147,36 +283,56 @@ impl GroupPositions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ApiKey::{Fetch, ListOffsets, OffsetFetch};
 
-    /// Each request is for one partition, and has its client id and its offset.
-    fn first_offset_after(requests: &[(ApiKey, &str, Offset)]) -> Option<Offset> {
+    /// Each word is a request for one partition, such as `f1=7`: a Fetch at 7 on the connection 1.
+    /// `l` lists offsets, `c` commits for the group `g`, and `g` and `h` ask for those groups' offsets.
+    /// All have one client id.
+    fn position_after(requests: &str) -> GroupPosition {
         let positions = GroupPositions::default();
-        for &(key, client_id, offset) in requests {
-            let item = Item {
-                topic: Some("t".into()),
-                partition: Some(0),
-                group: (key == OffsetFetch).then(|| "g".into()),
-                offset: Some(offset),
-                ..Item::default()
+        for word in requests.split(' ') {
+            let (kind, (port, offset)) = (&word[..1], word[1..].split_once('=').unwrap());
+            let (key, group) = match kind {
+                "f" => (ApiKey::Fetch, None),
+                "l" => (ApiKey::ListOffsets, None),
+                "c" => (ApiKey::OffsetCommit, Some("g".into())),
+                group => (ApiKey::OffsetFetch, Some(group.into())),
             };
-            let (client_id, items) = (client_id.to_owned(), vec![item]);
-            positions.note(key, &RequestSummary { client_id, items, ..Default::default() }, 0);
+            let (topic, offset) = (Some("t".into()), offset.parse().ok());
+            let request = RequestSummary {
+                client_port: port.parse().unwrap_or(0),
+                items: vec![Item { topic, partition: Some(0), group, offset, ..Item::default() }],
+                committing_member: Some("member".to_owned()),
+                ..RequestSummary::default()
+            };
+            positions.note(key, &request, 0);
         }
-        positions.get("g", &TopicPartition::new("t", 0)).first_offset
+        positions.get("g", &TopicPartition::new("t", 0))
     }
 
     #[test]
-    fn a_group_begins_at_the_first_offset_that_it_finds_committed() {
-        assert_eq!(first_offset_after(&[(OffsetFetch, "a", 5), (OffsetFetch, "b", 9)]), Some(5));
+    fn a_group_begins_where_its_first_consumer_does() {
+        for (requests, expected, case) in [
+            ("g=5 g=9", 5, "the first commit that it finds"),
+            ("g=-1 l1=7 l1=0 f2=3 f1=7 f2=0", 7, "the listed offset that it fetches"),
+            ("g=-1 l1=0 g=-1 l1=1 f1=0 f1=1 c=1", 0, "Streams asks twice"),
+            ("g=-1 f1=2 f1=3 c=3 g=3", 2, "it seeks, and an admin client asks later"),
+            ("g=-1 l1=0 f1=0 c=2 g=-1 l2=4 f2=4", 4, "the group was deleted"),
+            ("g=-1 l1=3 h=-1 l2=0 f2=0 f1=3", 3, "another group comes just after"),
+            ("g=-1 h=-1 l1=3 l2=3 f2=3 f1=3", 3, "another group begins there too"),
+        ] {
+            let position = position_after(requests);
+            assert_eq!(
+                (position.first_offset, position.is_ambiguous),
+                (Some(expected), false),
+                "{case}"
+            );
+        }
+        assert!(position_after("g=-1 h=-1 l1=3 l2=0 f2=0 f1=3").is_ambiguous);
     }
 
     #[test]
-    fn a_group_without_an_offset_begins_at_the_listed_one_that_it_fetches() {
-        let search = [(OffsetFetch, "a", -1), (ListOffsets, "a", 7), (ListOffsets, "a", 0)];
-        let others = [(Fetch, "a", 3), (Fetch, "b", 0)];
-        assert_eq!(first_offset_after(&[&search[..], &others].concat()), None);
-        let own = [(Fetch, "a", 7), (Fetch, "a", 0)];
-        assert_eq!(first_offset_after(&[&search[..], &others, &own].concat()), Some(7));
+    fn the_answer_to_another_group_with_the_same_client_id_is_not_enough() {
+        assert_eq!(position_after("g=-1 h=-1 l1=3 l1=0").answered_ms, None);
+        assert_eq!(position_after("g=-1 h=-1 l1=3 l2=3").answered_ms, Some(0));
     }
 }

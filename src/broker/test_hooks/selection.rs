@@ -22,6 +22,8 @@ pub fn is_from_node(header: &RequestHeader) -> bool {
 pub struct RequestSummary {
     pub node: i32,
     pub client_id: String,
+    /// With `node`, this tells the connections of clients with the same id apart.
+    pub client_port: u16,
     pub items: Vec<Item>,
     /// The id of the member, if this is a commit of one.
     pub committing_member: Option<String>,

@@ -77,6 +77,7 @@ impl Dispatcher {
         incoming: IncomingRequest,
     ) -> RequestProgress {
         let key = incoming.header.key;
+        hooks.gate.note_request((self.role.id, incoming.peer), key);
         // The gate comes first, so that a request that waits for a reset meets no rule of before.
         let pass = hooks.gate.admit(key).await;
         let mut call = ObservedCall::new(hooks, &self.role, &incoming);

@@ -195,6 +195,7 @@ fn no_output_has_a_secret() {
         [
             "listener.name.plaintext.plain.sasl.jaas.config=hunter2",
             "ssl.keystore.pasword=hunter2",
+            "ottla.test=true",
             // A line of a PEM key that lacks its continuation marks.
             "MIIEvQIBADANBgkqhunter2",
         ]

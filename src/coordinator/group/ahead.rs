@@ -55,16 +55,24 @@ impl GroupCoordinator {
         group_id: &str,
         only: Option<&str>,
     ) -> Result<(), GroupError> {
-        let is_chosen = |ExpireSession(timer): &ExpireSession| {
-            matches!(timer, GroupTimer::Session(group, member)
-                if **group == *group_id && only.is_none_or(|id| **member == *id))
-        };
-        let sessions = self.submit(group_id, ListSessions { ahead_ms: i64::MAX }).await?;
-        let chosen = sessions.into_iter().filter(is_chosen);
-        for removal in Vec::from_iter(chosen.map(|it| self.submit(group_id, it))) {
+        let sessions = self.list_sessions(group_id, only).await?;
+        for removal in Vec::from_iter(sessions.into_iter().map(|it| self.submit(group_id, it))) {
             removal.await?;
         }
         Ok(())
+    }
+
+    pub(super) async fn list_sessions(
+        &self,
+        group_id: &str,
+        only: Option<&str>,
+    ) -> Result<Vec<ExpireSession>, GroupError> {
+        let mut sessions = self.submit(group_id, ListSessions { ahead_ms: i64::MAX }).await?;
+        sessions.retain(|ExpireSession(timer)| {
+            matches!(timer, GroupTimer::Session(group, member)
+                if **group == *group_id && only.is_none_or(|id| **member == *id))
+        });
+        Ok(sessions)
     }
 }
 
@@ -121,7 +129,7 @@ impl GroupRequest for ListSessions {
 }
 
 /// Fires a member's session timer early.
-struct ExpireSession(GroupTimer);
+pub(super) struct ExpireSession(GroupTimer);
 
 impl GroupRequest for ExpireSession {
     type Response = ();

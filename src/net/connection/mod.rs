@@ -173,7 +173,7 @@ impl<S: Service> Connection<S> {
         let now = context.env.clock.now();
         let shutdown = context.shutdown.clone();
         let shutdown = async move { shutdown.triggered().await };
-        let shutdown_signal = match service.disconnection(&listener) {
+        let shutdown_signal = match service.disconnection(&listener, peer) {
             Some(other) => Alarm::new(select(Box::pin(shutdown), other).map(drop)),
             None => Alarm::new(shutdown),
         };

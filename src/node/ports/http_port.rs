@@ -253,7 +253,7 @@ fn login(config: &BrokerConfig, env: &Env, images: ImageSource) -> Option<http::
         listener: OnceLock::new(),
     };
     let failure_delay = config.security.connection_failed_authentication_delay;
-    let test_login = config.ottla.test_login.clone().filter(|_| config.ottla.test);
+    let test_login = config.ottla.test_login.clone();
     Some(http::HttpLogin { users: Arc::new(users), guards_reads, failure_delay, test_login })
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::TestError;
 use super::brokers::RunningBrokers;
 use super::wait::Obstacle;
-use ottla_base::common::{Offset, TopicPartition};
+use ottla_base::common::{LeaderEpoch, Offset, TopicPartition};
 use ottla_broker::Broker;
 use ottla_protocol::batch::{self, BatchHeader, Record, RecordHeader};
 use ottla_replica::{
@@ -25,6 +25,7 @@ const HEADER_OVERHEAD_BYTES: usize = 64;
 pub struct Leader {
     broker: Arc<Broker>,
     partition: TopicPartition,
+    pub epoch: LeaderEpoch,
     /// From the log's start to its last stable offset.
     pub offsets: Range<Offset>,
     /// Whether an open transaction holds records back.
@@ -42,15 +43,16 @@ impl RunningBrokers<'_> {
     pub fn leader(&self, partition: &TopicPartition) -> Result<Leader, Obstacle> {
         let leader = self.brokers.iter().filter_map(|broker| {
             let replica = self.replica(broker.id, &partition.topic, partition.partition)?;
-            let leader = replica.with_leader_log(|log, stable_offset, high_watermark| Leader {
+            let epoch = replica.leader_epoch();
+            replica.with_leader_log(|log, stable_offset, high_watermark| Leader {
                 broker: broker.clone(),
                 partition: partition.clone(),
+                epoch,
                 offsets: log.start_offset().min(stable_offset)..stable_offset,
                 has_open_txn: stable_offset < high_watermark,
-            });
-            Some((replica.leader_epoch(), leader?))
+            })
         });
-        let newest = leader.max_by_key(|(epoch, _)| *epoch).map(|(_, leader)| leader);
+        let newest = leader.max_by_key(|it| it.epoch);
         newest.ok_or_else(|| Obstacle::Outage(format!("{partition} has no leader that runs")))
     }
 }
@@ -134,7 +136,7 @@ impl ReadStep {
         if record.offset < self.next_offset {
             return;
         }
-        let size_of = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, |it| it.len());
+        let size_of = |bytes: &Option<bytes::Bytes>| bytes.as_deref().map_or(0, answer_bytes);
         let header_bytes =
             |it: &RecordHeader| HEADER_OVERHEAD_BYTES + it.key.len() + size_of(&it.value);
         self.size_bytes += RECORD_OVERHEAD_BYTES + size_of(&record.key) + size_of(&record.value);
@@ -142,4 +144,10 @@ impl ReadStep {
         self.next_offset = record.offset + 1;
         self.records.push(record);
     }
+}
+
+/// In JSON, a control character of a text takes up to six bytes.
+fn answer_bytes(bytes: &[u8]) -> usize {
+    let text = str::from_utf8(bytes).unwrap_or_default();
+    bytes.len() + 5 * text.bytes().filter(|byte| *byte < b' ').count()
 }

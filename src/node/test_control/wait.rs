@@ -81,13 +81,17 @@ impl TestControl {
 }
 
 impl Wait<'_> {
+    pub fn is_over(&self) -> bool {
+        self.clock.now() >= self.deadline
+    }
+
     /// Makes one attempt. Returns `None` when it is time for the next.
     pub async fn try_once<T>(
         &self,
         attempt: impl Future<Output = Result<T, Obstacle>>,
     ) -> Result<Option<T>, TestError> {
         // An attempt that began in time may have missed an event that came in time.
-        let is_late = self.clock.now() >= self.deadline;
+        let is_late = self.is_over();
         let outage_end = self.deadline + STEP_TIMEOUT;
         let result = self.clock.timeout_at(outage_end, attempt).await;
         match result.unwrap_or_else(|| Err(Obstacle::Outage("a node does not answer".to_owned()))) {

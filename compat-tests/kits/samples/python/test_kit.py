@@ -276,7 +276,8 @@ def test_a_stopped_node_returns_with_its_records(ottla_broker):
 
 
 def test_records_are_read_as_they_were_seeded(ottla_broker):
-    ottla_broker.seed([{"topic": "t", "key": "ü", "value": b"\xff", "headers": {"a": "1", "b": None}}, {"topic": "t", "timestamp": 5}], gaps=True)
+    binary = {"topic": "t", "key": "ü", "value": b"\xff", "headers": {"a": "1", "b": None}}
+    ottla_broker.seed([binary, {"topic": "t", "timestamp": 5}], gaps=True)
     producer = Producer({"bootstrap.servers": ottla_broker.bootstrap_servers, "compression.type": "zstd"})
     producer.produce("t", "x" * 1000, headers={"raw": b"\xfe"})
     producer.flush(0)

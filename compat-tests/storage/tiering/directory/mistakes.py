@@ -3,7 +3,7 @@
 import re
 import shutil
 import subprocess
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import wire
 from backup import GENERATION, SETTINGS, client_settings, new_consumer
@@ -225,7 +225,7 @@ def a_partition_that_is_added_again_after_a_restore_takes_no_records_of_older_di
         fill(broker, store, "orders")
     disks, opened_disks = new_directory(), new_directory()
     with start(store, f"--set={GENERATION}=1", data=disks) as broker:
-        before = datetime.now(timezone.utc).isoformat(timespec="milliseconds")
+        before = datetime.now(UTC).isoformat(timespec="milliseconds")
         grow(broker, ["old"])
     open_at(store, f"--data-dir={opened_disks}").stop()
     with start(store, *options({GENERATION: 2, POINT: before})) as broker:

@@ -47,15 +47,26 @@ impl GroupCoordinator {
         Ok(())
     }
 
-    /// Removes the group's members, and stores `offsets` for those that join next.
-    pub async fn rewind_group(
+    /// Removes the group's members, and stores `offsets` for those that join next. What `hold_clients`
+    /// returns lives while the steps are queued, so that no member rejoins between them.
+    pub async fn rewind_group<Hold>(
         &self,
         group_id: &str,
         offsets: &[GroupOffset],
+        hold_clients: impl FnOnce() -> Hold,
     ) -> Result<(), GroupError> {
-        self.expire_members(group_id, None).await?;
-        for batch in offsets.chunks(OFFSETS_PER_BATCH) {
-            self.submit(group_id, StoreOffsets(batch.to_vec())).await??;
+        let sessions = self.list_sessions(group_id, None).await?;
+        let (removals, stores) = {
+            let _hold = hold_clients();
+            let removals = Vec::from_iter(sessions.into_iter().map(|it| self.submit(group_id, it)));
+            let batches = offsets.chunks(OFFSETS_PER_BATCH).map(|it| StoreOffsets(it.to_vec()));
+            (removals, Vec::from_iter(batches.map(|it| self.submit(group_id, it))))
+        };
+        for removal in removals {
+            removal.await?;
+        }
+        for store in stores {
+            store.await??;
         }
         Ok(())
     }

@@ -2,14 +2,14 @@
 
 use serde::Deserialize;
 
-use super::{STABLE_STATE, check_topics, default_wait_ms};
+use super::{STABLE_STATE, check_topics, default_wait_ms, read_topics};
 use crate::test_control::wait::{Obstacle, list};
 use crate::test_control::{TestControl, TestFuture};
 use ottla_base::common::{TopicPartition, quoted};
 use ottla_coordinator::group::{GroupOverview, GroupPartition};
 
 /// A consumer that seeks by itself, or has paused a partition, never asks where to read. It counts as
-/// ready this long after it got the partition.
+/// ready this long after it has asked for its offset, or else after the call has found its group stable.
 const POSITION_TIMEOUT_MS: i64 = 3000;
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -43,7 +43,8 @@ impl TestControl {
         stable_ms: &mut Option<i64>,
     ) -> Result<(), Obstacle> {
         let earlier_ms = stable_ms.take();
-        let group = self.inspect()?.group(&params.group).await?;
+        let running = self.inspect()?;
+        let group = running.group(&params.group).await?;
         let (id, count, min) = (quoted(&group.id), group.members.len(), params.members.max(1));
         if count < min {
             return Err(Obstacle::Application(format!("group {id} has {count} of {min} members")));
@@ -60,12 +61,20 @@ impl TestControl {
         let now_ms = self.env.clock.wall_ms();
         let rebalance_ms = group.rebalances.first().map_or(i64::MIN, |it| it.time_ms);
         let stable_ms = *stable_ms.insert(earlier_ms.unwrap_or(now_ms));
-        let has_had_time = stable_ms + POSITION_TIMEOUT_MS <= now_ms;
         let heading = format!("group {id} has its partitions, but does not read them");
         check_partitions(&group, &heading, |name, partition| {
-            let answered_ms = self.hooks.positions.get(&group.id, name).answered_ms;
-            let is_ready = partition.offset.is_some()
-                || (!group.is_share() && (has_had_time || answered_ms >= Some(rebalance_ms)));
+            let position = self.hooks.positions.get(&group.id, name);
+            let asked_ms = position.asked_ms.filter(|it| *it >= rebalance_ms);
+            let since_ms = asked_ms.map_or(stable_ms, |it| it.min(stable_ms));
+            let has_had_time = since_ms + POSITION_TIMEOUT_MS <= now_ms && !position.is_listing;
+            let is_ready = match partition.offset {
+                committed if group.is_share() => committed.is_some(),
+                // Below the log's start, the consumer has yet to find that it must look for another.
+                Some(offset) => {
+                    has_had_time || running.leader(name).is_ok_and(|it| it.offsets.start <= offset)
+                }
+                None => has_had_time || position.answered_ms >= Some(rebalance_ms),
+            };
             (!is_ready).then_some("its member has not asked where to begin")
         })
     }
@@ -77,7 +86,7 @@ fn check_partitions(
     find_flaw: impl Fn(&TopicPartition, &GroupPartition) -> Option<&'static str>,
 ) -> Result<(), Obstacle> {
     let mut lines = Vec::new();
-    for (topic, partitions) in &group.topics {
+    for (topic, partitions) in read_topics(group) {
         for partition in partitions {
             let name = TopicPartition::new(topic.as_str(), partition.index);
             lines.extend(find_flaw(&name, partition).map(|flaw| format!("{name}: {flaw}")));

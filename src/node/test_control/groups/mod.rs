@@ -7,6 +7,7 @@ mod assignment;
 mod progress;
 mod redelivery;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::Deserialize;
@@ -16,8 +17,9 @@ use super::brokers::RunningBrokers;
 use super::wait::{DEFAULT_WAIT_MS, Obstacle, list};
 use ottla_base::common::quoted;
 use ottla_broker::Broker;
-use ottla_coordinator::group::GroupOverview;
-use ottla_metadata::GROUP_TOPIC;
+use ottla_coordinator::group::consumer::resolve_regexes;
+use ottla_coordinator::group::{GroupOverview, GroupPartition};
+use ottla_metadata::{GROUP_TOPIC, Image, is_internal_topic};
 
 pub use assignment::AssignmentParams;
 
@@ -50,7 +52,7 @@ fn is_own_topic(group: &str, topic: &str) -> bool {
 }
 
 impl RunningBrokers<'_> {
-    /// The group as its coordinator has it. With members, it has only the topics that they read.
+    /// The group as its coordinator has it, or soon will.
     async fn group(&self, id: &str) -> Result<GroupOverview, Obstacle> {
         if id.is_empty() {
             return Err(TestError::Invalid("`group` is empty".to_owned()).into());
@@ -74,9 +76,9 @@ impl RunningBrokers<'_> {
                 format!("the members of {} are no consumers, but `{protocol}`", quoted(id));
             return Err(TestError::Invalid(reason).into());
         }
-        let GroupOverview { members, topics, .. } = &mut group;
-        if !members.is_empty() {
-            topics.retain(|(name, _)| members.iter().any(|it| it.topics.contains(name)));
+        // Which topics a pattern matches then depends on the member's rights.
+        if !self.control.config.security.has_authorizer() {
+            add_matching_topics(&mut group, &self.image());
         }
         Ok(group)
     }
@@ -96,21 +98,46 @@ impl RunningBrokers<'_> {
             });
         }
         let (id, others) = (quoted(id), list(others, ", "));
-        Obstacle::Application(format!("there is no group {id}; the groups are: {others}"))
+        let hint = "Some consumers join only once a topic of theirs exists.";
+        Obstacle::Application(format!("there is no group {id}; the groups are: {others}\n{hint}"))
     }
+}
+
+/// The coordinator matches patterns against new topics only every ten seconds.
+fn add_matching_topics(group: &mut GroupOverview, image: &Image) {
+    for member in group.members.iter_mut().filter(|it| !it.regex.is_empty()) {
+        let is_new = |name: &str| {
+            !is_internal_topic(name) && !member.topics.iter().any(|known| known == name)
+        };
+        let resolved = resolve_regexes(&[member.regex.as_str().into()], image, 0, is_new);
+        for name in resolved.iter().flat_map(|(_, it)| &it.topics) {
+            member.topics.push(name.to_string());
+            if !group.topics.iter().any(|(known, _)| **known == **name) {
+                let all = 0..image.topic(name).map_or(0, |it| it.partition_count());
+                let partitions = all.map(|index| GroupPartition { index, ..Default::default() });
+                group.topics.push((name.to_string(), partitions.collect()));
+            }
+        }
+    }
+}
+
+/// The topics that the members subscribe to, or without members those that the group has committed.
+fn read_topics(group: &GroupOverview) -> impl Iterator<Item = &(String, Vec<GroupPartition>)> {
+    let subscribed = BTreeSet::from_iter(group.members.iter().flat_map(|it| &it.topics));
+    group.topics.iter().filter(move |it| group.members.is_empty() || subscribed.contains(&it.0))
 }
 
 /// Says why a group has no partitions to look at, if that is so.
 fn check_topics(group: &GroupOverview) -> Result<(), Obstacle> {
     let id = quoted(&group.id);
-    if group.topics.iter().any(|(_, partitions)| !partitions.is_empty()) {
+    if read_topics(group).any(|(_, partitions)| !partitions.is_empty()) {
         return Ok(());
     }
     Err(Obstacle::Application(match group.members.is_empty() {
         true => format!("group {id} has no members, and has never committed"),
         false => {
             let patterns = group.members.iter().map(|it| &it.regex).filter(|it| !it.is_empty());
-            let wanted = group.topics.iter().map(|(name, _)| name).chain(patterns);
+            let wanted = read_topics(group).map(|(name, _)| name).chain(patterns);
             format!("no topic of group {id} exists; it asks for: {}", list(wanted, ", "))
         }
     }))

@@ -2,7 +2,8 @@
 
 use serde::Serialize;
 
-use super::{GroupParams, STABLE_STATE, is_own_topic};
+use super::progress::Goal;
+use super::{GroupParams, STABLE_STATE, is_own_topic, read_topics};
 use crate::test_control::brokers::RunningBrokers;
 use crate::test_control::wait::Obstacle;
 use crate::test_control::{TestControl, TestError, TestFuture};
@@ -24,13 +25,14 @@ impl TestControl {
     pub fn redeliver(&self, params: GroupParams) -> TestFuture<'_, Redelivery> {
         Box::pin(async move {
             let wait = self.begin_wait(params.wait_ms)?;
-            self.catch_up(&params.group, &wait).await?;
+            let mut goal = Goal::new(&params.group);
+            goal.reach(self, &wait).await?;
             let redelivery = loop {
                 if let Some(redelivery) = wait.try_once(self.rewind(&params.group)).await? {
                     break redelivery;
                 }
             };
-            self.catch_up(&params.group, &wait).await.map_err(|error| match error {
+            goal.reach(self, &wait).await.map_err(|error| match error {
                 TestError::Timeout(reason) => TestError::Timeout(format!("once rewound: {reason}")),
                 other => other,
             })?;
@@ -41,9 +43,6 @@ impl TestControl {
     async fn rewind(&self, group_id: &str) -> Result<Redelivery, Obstacle> {
         let _turn = self.take_turn().await;
         let running = self.inspect()?;
-        // No member may rejoin, and find its old offsets, between the expiry and the rewind.
-        let hold = self.hooks.gate.hold();
-        hold.drained().await;
         let group = running.group(group_id).await?;
         self.check_rewind(&group)?;
         let (offsets, redelivery) = self.plan_rewind(&running, &group)?;
@@ -52,7 +51,8 @@ impl TestControl {
             return Err(TestError::Conflict(reason).into());
         }
         let broker = running.coordinator(group_id)?;
-        let rewound = broker.groups.rewind_group(group_id, &offsets).await;
+        let rewound =
+            broker.groups.rewind_group(group_id, &offsets, || self.hooks.gate.hold()).await;
         rewound.map_err(|error| TestError::Failure(format!("the rewind has failed: {error}")))?;
         Ok(redelivery)
     }
@@ -84,15 +84,21 @@ impl TestControl {
     ) -> Result<(Vec<GroupOffset>, Redelivery), Obstacle> {
         let (mut offsets, mut redelivery) = (Vec::new(), Redelivery { offsets: 0 });
         // A Streams application fills its own topics again by itself.
-        for (topic, partitions) in group.topics.iter().filter(|it| !is_own_topic(&group.id, &it.0))
-        {
+        for (topic, partitions) in read_topics(group).filter(|it| !is_own_topic(&group.id, &it.0)) {
             for (index, committed) in
                 partitions.iter().filter_map(|it| Some((it.index, it.offset?)))
             {
                 let partition = TopicPartition::new(topic.as_str(), index);
-                let first_offset = self.hooks.positions.get(&group.id, &partition).first_offset;
+                let position = self.hooks.positions.get(&group.id, &partition);
+                if position.is_ambiguous {
+                    let reason = format!(
+                        "{partition}: consumers of several groups with one client id have begun at \
+                         different offsets; give each its own `client.id`"
+                    );
+                    return Err(TestError::Conflict(reason).into());
+                }
                 let start_offset = running.leader(&partition)?.offsets.start;
-                let offset = first_offset.unwrap_or(0).max(start_offset);
+                let offset = position.first_offset.unwrap_or(0).max(start_offset);
                 if offset < committed {
                     redelivery.offsets =
                         redelivery.offsets.saturating_add(committed.abs_diff(offset));

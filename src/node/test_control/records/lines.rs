@@ -11,6 +11,7 @@ use base64::alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use serde::de::IgnoredAny;
 
+use super::schemas::TextForm;
 use super::staging::{StagedRecords, Staging};
 use super::{Header, Record, TestError, locate};
 use ottla_base::common::{quoted, truncate_chars};
@@ -34,6 +35,9 @@ const ANY_PADDING: GeneralPurposeConfig =
 const BASE64: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, ANY_PADDING);
 const BASE64_URL: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, ANY_PADDING);
 
+/// A record, and how its key and its value were written.
+type Line = (Record, [TextForm; 2]);
+
 /// Passes the record of each line to a [`Staging`].
 pub struct LineReader {
     pub staging: Staging,
@@ -50,7 +54,7 @@ impl LineReader {
         for line in split_lines(text) {
             self.line_number += 1;
             let record = parse_line(line).map_err(TestError::Invalid);
-            let added = record.and_then(|it| it.map_or(Ok(()), |it| self.staging.add(it)));
+            let added = record.and_then(|it| it.map_or(Ok(()), |it| self.staging.add(it.0, it.1)));
             added.map_err(|error| locate(error, format!("line {}", self.line_number)))?;
         }
         Ok(())
@@ -64,7 +68,7 @@ impl LineReader {
 /// The topics of the lines before the first bad one.
 pub fn topics_of(text: &[u8]) -> BTreeSet<String> {
     let records = split_lines(text).map_while(|line| parse_line(line).ok()).flatten();
-    records.map(|record| record.topic).collect()
+    records.map(|(record, _)| record.topic).collect()
 }
 
 /// A line ends with LF, with CRs and LF, or with CR alone.
@@ -84,7 +88,7 @@ fn split_lines(mut text: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// Returns `None` for a blank line.
-fn parse_line(line: &[u8]) -> Result<Option<Record>, String> {
+fn parse_line(line: &[u8]) -> Result<Option<Line>, String> {
     let text = decode(line)?;
     // Files that were joined have a BOM each, and DOS ends a file with Ctrl-Z.
     let object =
@@ -126,7 +130,7 @@ fn decode(line: &[u8]) -> Result<&str, String> {
     }
 }
 
-fn parse_record(object: &str) -> Result<Record, String> {
+fn parse_record(object: &str) -> Result<Line, String> {
     let mut texts = [None; FIELDS.len()];
     let mut items = items(object);
     while let Some((name, text)) = items.next().zip(items.next()) {
@@ -154,7 +158,7 @@ fn parse_record(object: &str) -> Result<Record, String> {
         headers_base64,
     ] = texts.map(|text| text.filter(|text| *text != "null"));
     let time = "`timestamp`, in milliseconds since 1970,";
-    Ok(Record {
+    let record = Record {
         topic: string("`topic`", topic.ok_or("`topic` is missing")?)?.into_owned(),
         partition: partition.map(|text| integer("`partition`", text)).transpose()?,
         timestamp: timestamp.map(|text| integer(time, text)).transpose()?,
@@ -166,7 +170,12 @@ fn parse_record(object: &str) -> Result<Record, String> {
             (None, Some(text)) => parse_headers(text, base64_content)?,
             _ => return Err("`headers` and `headers_base64` exclude each other".to_owned()),
         },
-    })
+    };
+    let form = |text: Option<&str>| match text.is_some_and(|it| it.starts_with('"')) {
+        true => TextForm::String,
+        false => TextForm::Json,
+    };
+    Ok((record, [key, value].map(form)))
 }
 
 /// The texts of the values in a valid array, or of the names and values in a valid object.
@@ -288,7 +297,8 @@ mod tests {
     use super::*;
 
     fn parse(text: impl AsRef<[u8]>) -> Result<Vec<Record>, String> {
-        split_lines(text.as_ref()).filter_map(|line| parse_line(line).transpose()).collect()
+        let lines = split_lines(text.as_ref()).filter_map(|line| parse_line(line).transpose());
+        lines.map(|line| Ok(line?.0)).collect()
     }
 
     #[test]

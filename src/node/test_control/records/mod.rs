@@ -23,6 +23,7 @@ use super::snapshot_store::has_file;
 use super::{TestControl, TestError, TestFuture};
 use lines::{LINE_BYTES_MAX, LineReader, topics_of};
 use ottla_base::env::Env;
+use schemas::TextForm;
 use staging::{StagedRecords, Staging};
 
 pub use read::{ReadQuery, StoredRecord};
@@ -136,7 +137,8 @@ impl TestControl {
         }
         let staged = self.run_blocking(move |_| {
             for (number, record) in (1..).zip(records) {
-                staging.add(record).map_err(|error| locate(error, format!("record {number}")))?;
+                let added = staging.add(record, [TextForm::Json; 2]);
+                added.map_err(|error| locate(error, format!("record {number}")))?;
             }
             staging.finish()
         });

@@ -12,7 +12,7 @@ use super::schemas::Decoders;
 use super::{Header, TestControl, TestError, TestFuture};
 use crate::test_control::brokers::RunningBrokers;
 use crate::test_control::wait::{DEFAULT_WAIT_MS, Obstacle, list};
-use ottla_base::common::{Offset, TopicPartition, quoted};
+use ottla_base::common::{LeaderEpoch, Offset, TopicId, TopicPartition, quoted};
 use ottla_protocol::batch;
 
 /// What the records of one answer may take in memory.
@@ -146,7 +146,10 @@ pub struct ReadResult {
 
 #[derive(Default)]
 struct PartitionRead {
+    /// A reset, a restore or a new topic of the same name changes this, and the read begins anew.
+    log: Option<(TopicId, LeaderEpoch, Offset)>,
     next_offset: Offset,
+    size_bytes: usize,
     records: Vec<StoredRecord>,
 }
 
@@ -232,6 +235,11 @@ impl TopicRead<'_> {
             let name = TopicPartition::new(topic.name.clone(), index);
             let leader = running.leader(&name)?;
             let read = self.partitions.entry(index).or_default();
+            let log = Some((topic.id, leader.epoch, leader.offsets.start));
+            if read.log != log {
+                self.size_bytes -= read.size_bytes;
+                *read = PartitionRead { log, ..PartitionRead::default() };
+            }
             read.next_offset = read.next_offset.max(leader.offsets.start).max(query.offset);
             while read.next_offset < leader.offsets.end {
                 let step = leader.read(read.next_offset, STEP_BYTES).await?;
@@ -239,7 +247,14 @@ impl TopicRead<'_> {
                     return Err(Obstacle::Outage(format!("{name} has been cut")));
                 }
                 self.size_bytes += step.size_bytes;
+                read.size_bytes += step.size_bytes;
                 check_size(self.size_bytes)?;
+                // The answer takes as much again.
+                if running.brokers[0].headroom.is_critical_with(self.size_bytes as u64) {
+                    let reason =
+                        "the records would exceed the memory ceiling; read fewer at a time";
+                    return Err(TestError::Conflict(reason.to_owned()).into());
+                }
                 read.next_offset = step.next_offset;
                 read.records
                     .extend(step.records.into_iter().map(|it| StoredRecord::new(index, it)));

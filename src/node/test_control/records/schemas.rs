@@ -114,7 +114,7 @@ impl Encoders {
     }
 
     /// A side whose subject does not exist stays as it is.
-    pub fn encode(&self, record: &mut Record) -> Result<(), String> {
+    pub fn encode(&self, record: &mut Record, forms: [TextForm; 2]) -> Result<(), String> {
         let schemas = self.0.get(&record.topic).filter(|it| it.iter().any(Option::is_some));
         let Some(schemas) = schemas else {
             let subject = Side::Value.subject(&record.topic);
@@ -122,21 +122,33 @@ impl Encoders {
         };
         for (side, bytes) in Side::BOTH.into_iter().zip([&mut record.key, &mut record.value]) {
             let (Some(found), Some(bytes)) = (&schemas[side as usize], bytes) else { continue };
-            let payload = encode_text(&found.schema, bytes).map_err(|reason| {
-                format!("the {} does not fit schema {}: {reason}", side.name(), found.id)
-            })?;
+            let payload =
+                encode_text(&found.schema, bytes, forms[side as usize]).map_err(|reason| {
+                    format!("the {} does not fit schema {}: {reason}", side.name(), found.id)
+                })?;
             *bytes = SchemaId::Number(found.id).prepend_to(&payload);
         }
         Ok(())
     }
 }
 
-/// A seed gives a string without its quotes, so it may be JSON or the value of a string.
-fn encode_text(schema: &Schema, bytes: &[u8]) -> Result<Vec<u8>, String> {
+/// How a key or a value was most likely meant. Java and Rust give both forms as text.
+#[derive(Clone, Copy, PartialEq)]
+pub enum TextForm {
+    Json,
+    /// The content of a string.
+    String,
+}
+
+/// Tries the other form too, if the schema refuses the likely one.
+fn encode_text(schema: &Schema, bytes: &[u8], form: TextForm) -> Result<Vec<u8>, String> {
     let text = str::from_utf8(bytes).map_err(|_| "it is binary, and not JSON")?;
-    schema.encode_plain(text, None).or_else(|error| {
-        let quoted = serde_json::Value::from(text).to_string();
-        schema.encode_plain(&quoted, None).map_err(|_| error.to_string())
+    let quoted = || serde_json::Value::from(text).to_string().into();
+    let is_json = form == TextForm::Json || text.trim_start().starts_with(['{', '[']);
+    let likely: Cow<'_, str> = if is_json { text.into() } else { quoted() };
+    schema.encode_plain(&likely, None).or_else(|error| {
+        let other: Cow<'_, str> = if is_json { quoted() } else { text.into() };
+        schema.encode_plain(&other, None).map_err(|_| error.to_string())
     })
 }
 
@@ -196,5 +208,25 @@ impl Decoders {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_schema::SchemaType;
+
+    #[test]
+    fn a_string_stays_one_if_the_schema_allows_that() {
+        for (schema, text, form, expected) in [
+            (r#"{"type":["string","integer"]}"#, "123", TextForm::String, r#""123""#),
+            (r#"{"type":["string","integer"]}"#, "123", TextForm::Json, "123"),
+            (r#"{"type":"integer"}"#, "123", TextForm::String, "123"),
+            (r#"{"type":"string"}"#, "tea", TextForm::Json, r#""tea""#),
+            ("{}", r#"{"id":1}"#, TextForm::String, r#"{"id":1}"#),
+        ] {
+            let schema = Schema::parse(SchemaType::Json, schema, &[], Origin::Stored).unwrap();
+            assert_eq!(encode_text(&schema, text.as_bytes(), form).unwrap(), expected.as_bytes());
+        }
     }
 }

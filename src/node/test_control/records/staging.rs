@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::schemas::Encoders;
+use super::schemas::{Encoders, TextForm};
 use super::{Header, Record, SeedOptions, TestError};
 use crate::directories::dirs::letter_case;
 use ottla_base::common::{IntoBTree, TopicPartition, key_partition, quoted};
@@ -125,13 +125,13 @@ impl Staging {
         }
     }
 
-    pub fn add(&mut self, mut record: Record) -> Result<(), TestError> {
+    pub fn add(&mut self, mut record: Record, forms: [TextForm; 2]) -> Result<(), TestError> {
         if !self.topics.contains_key(&*record.topic) {
             let topic = self.resolve_topic(&record.topic).map_err(TestError::Invalid)?;
             self.topics.insert(topic.name.clone(), topic);
         }
         if self.options.encode {
-            self.encoders.encode(&mut record).map_err(TestError::Invalid)?;
+            self.encoders.encode(&mut record, forms).map_err(TestError::Invalid)?;
         }
         let topic = self.topics.get_mut(&*record.topic).expect("it has just been resolved");
         self.open_bytes += topic.add(record, self.now_ms, &mut self.store)?;
@@ -172,6 +172,11 @@ impl Staging {
         }
         if is_internal_topic(name) || name == METADATA_TOPIC {
             return Err(format!("topic `{name}` is internal"));
+        }
+        if self.image.topic(name).is_some_and(|topic| topic.is_closed()) {
+            return Err(format!(
+                "topic `{name}` is a mirror, which takes no records until it is opened"
+            ));
         }
         let existing = self.image.topic(name).map(|topic| topic.partition_count());
         let namesake =

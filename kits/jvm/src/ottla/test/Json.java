@@ -33,7 +33,9 @@ final class Json {
         if (value instanceof String) {
             StringBuilder quoted = new StringBuilder("\"");
             for (char letter : ((String) value).toCharArray()) {
-                if (letter < ' ' || letter == '"' || letter == '\\') {
+                if (letter == '"' || letter == '\\') {
+                    quoted.append('\\').append(letter);
+                } else if (letter < ' ') {
                     quoted.append("\\u").append(Integer.toHexString(0x10000 + letter), 1, 5);
                 } else {
                     quoted.append(letter);

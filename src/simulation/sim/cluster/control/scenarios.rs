@@ -66,7 +66,7 @@ impl SimCluster {
         values
     }
 
-    async fn take_snapshot(&self) {
+    pub(super) async fn take_snapshot(&self) {
         self.control().snapshot(named("s")).await.expect("a snapshot");
     }
 

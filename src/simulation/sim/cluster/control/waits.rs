@@ -29,12 +29,16 @@ struct Member {
 
 impl Member {
     async fn join(cluster: &SimCluster) -> Self {
+        Self::join_as(cluster, "member", "t").await
+    }
+
+    async fn join_as(cluster: &SimCluster, id: &'static str, topic: &'static str) -> Self {
         let mut actor = cluster.actor();
         let heartbeat = ConsumerGroupHeartbeatRequest::default()
             .with_group_id(group_id(GROUP))
-            .with_member_id(StrBytes::from_static_str("member"))
+            .with_member_id(StrBytes::from_static_str(id))
             .with_rebalance_timeout_ms(30_000)
-            .with_subscribed_topic_names(Some(vec![topic_name("t")]))
+            .with_subscribed_topic_names(Some(vec![topic_name(topic)]))
             .with_topic_partitions(Some(Vec::new()));
         let epoch = actor.ask(COORDINATOR, &heartbeat, 1, |it| it.error_code).await.member_epoch;
         Self { actor, epoch }
@@ -165,5 +169,36 @@ fn an_eviction_meets_the_next_commit_of_a_member_and_no_other() {
         let mut member = Member::join(cluster).await;
         assert_eq!(member.commit(0).await, ErrorCode::UnknownMemberId as i16);
         assert_eq!(Member::join(cluster).await.commit(0).await, 0);
+    });
+}
+
+#[test]
+fn a_read_that_outlasts_a_restore_has_only_the_new_records() {
+    run(async |cluster| {
+        cluster.take_snapshot().await;
+        cluster.seed(2, SeedOptions::default()).await;
+        let control = cluster.control();
+        let reading = control.read(ReadQuery::new("t").wait_for(3, 30 * SECOND));
+        let replacing = async {
+            cluster.clock.sleep(SECOND).await;
+            cluster.restore_snapshot("s").await.expect("restored");
+            control.seed(vec![Record::new("t", "new"); 3]).await.expect("seeded");
+        };
+        let records = tokio::join!(reading, replacing).0.expect("read").records;
+        assert!(records.iter().all(|it| it.value.as_deref() == Some(b"new")), "{records:?}");
+    });
+}
+
+#[test]
+fn a_topic_is_waited_for_after_its_member_has_lost_its_place() {
+    run(async |cluster| {
+        let (control, mut member) = (cluster.control(), Member::join(cluster).await);
+        cluster.seed(2, SeedOptions::default()).await;
+        assert_eq!(member.actor.committed("t").await, None);
+        cluster.actor().create("idle", 1).await;
+        let _neighbour = Member::join_as(cluster, "neighbour", "idle").await;
+        control.evict(Eviction { group: GROUP.to_owned(), ..Eviction::default() }).expect("a rule");
+        assert_eq!(member.commit(2).await, ErrorCode::UnknownMemberId as i16);
+        assert_timeout(control.wait_until_caught_up(group(10)).await, "t-0: no member reads it");
     });
 }

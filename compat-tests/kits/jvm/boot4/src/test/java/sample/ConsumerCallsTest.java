@@ -44,7 +44,9 @@ class ConsumerCallsTest {
         Map.of("group.protocol", "consumer"),
         Map.of("group.protocol", "consumer", "group.instance.id", "one"));
 
-    private enum Bug { NONE, DIES_OF_TOMBSTONES, MISSPELLS_ITS_TOPIC, COMMITS_THE_RECORDS_OFFSET, BILLS_TWICE, DIES_OF_A_FAILED_COMMIT, COUNTS_OFFSETS }
+    private enum Bug {
+        NONE, DIES_OF_TOMBSTONES, MISSPELLS_ITS_TOPIC, COMMITS_THE_RECORDS_OFFSET, BILLS_TWICE, DIES_OF_A_FAILED_COMMIT, COUNTS_OFFSETS
+    }
 
     private static final class Billing extends Thread {
         private final Set<String> billed = ConcurrentHashMap.newKeySet();
