@@ -1,7 +1,7 @@
 //! The standard output and error of a tool.
 
 use std::fmt::{Arguments, Display};
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, IsTerminal, Write};
 
 use super::{ToolError, ToolResult};
 
@@ -38,6 +38,10 @@ impl Output {
 
     pub fn write_all(&mut self, bytes: &[u8]) -> ToolResult {
         self.unflushed_bytes += bytes.len();
+        // A console on Windows refuses what is not UTF-8.
+        let text = (cfg!(windows) && self.stdout.get_ref().is_terminal())
+            .then(|| String::from_utf8_lossy(bytes));
+        let bytes = text.as_ref().map_or(bytes, |it| it.as_bytes());
         self.stdout.write_all(bytes).or_else(|error| self.handle_write_error(&error))
     }
 

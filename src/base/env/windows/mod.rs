@@ -9,7 +9,7 @@ use std::io::{self, ErrorKind, Read};
 use std::net::SocketAddr;
 use std::os::windows::ffi::OsStrExt;
 use std::os::windows::fs::{FileExt as _, OpenOptionsExt};
-use std::os::windows::io::{AsRawHandle, AsRawSocket};
+use std::os::windows::io::{AsRawHandle, AsRawSocket, RawHandle};
 use std::path::{Component, Path, PathBuf, Prefix};
 use std::ptr::null_mut;
 use std::time::Duration;
@@ -274,6 +274,11 @@ pub fn sync_dir(dir: &Path) -> io::Result<()> {
 
 pub fn write_all(stream: &mut impl OutputStream, bytes: &[u8]) -> io::Result<()> {
     stream.write_all(bytes).and_then(|()| stream.flush())
+}
+
+pub fn forbid_inheritance(handle: RawHandle) {
+    // SAFETY: The call changes only a flag of the handle, and fails for one that is not valid.
+    unsafe { win::SetHandleInformation(handle, win::HANDLE_FLAG_INHERIT, 0) };
 }
 
 pub fn host_name() -> String {

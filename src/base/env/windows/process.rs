@@ -2,11 +2,13 @@
 
 use std::ffi::OsString;
 use std::io;
+use std::os::windows::io::AsRawHandle;
 use std::os::windows::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use super::os;
 use super::signal_source::request_termination;
 
 pub fn user_and_group() -> (u32, u32) {
@@ -44,6 +46,12 @@ pub fn spawn_daemon(arguments: &[OsString], log: &Path) -> io::Result<()> {
     const DETACHED_PROCESS: u32 = 0x8;
     log.parent().map_or(Ok(()), std::fs::create_dir_all)?;
     let log = std::fs::File::options().create(true).append(true).open(log)?;
+    // A child gets every handle that can be inherited, and would keep the caller's pipes open.
+    for handle in
+        [io::stdin().as_raw_handle(), io::stdout().as_raw_handle(), io::stderr().as_raw_handle()]
+    {
+        os::forbid_inheritance(handle);
+    }
     let mut command = Command::new(std::env::current_exe()?);
     command.args(arguments).creation_flags(DETACHED_PROCESS);
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn().map(drop)
