@@ -116,6 +116,59 @@ def the_modules_of_a_go_workspace_each_install_the_kit(clone):
     assert str(project.folder) not in (project.folder / "go.work").read_text()
 
 
+def a_go_workspace_chooses_another_copy_when_its_own_becomes_a_package(clone):
+    project = make_project(clone, "python")
+    (project.folder / "go.mod").unlink()
+    for name in "orders", "billing", "stock":
+        make_go_module(project.folder / name, f"shop.test/{name}")
+    script = 'go work init orders billing stock; for name in orders billing stock; do (cd $name; "$0"); done'
+    script += '; (cd stock; "$0" --as-package); go vet ./orders ./billing ./stock'
+    script += '; for name in orders billing; do (cd $name; "$0" --as-package); done; go vet ./orders ./billing ./stock'
+    project.run("sh", "-ec", script, clone / "kits/go/install")
+    assert "ottla" not in (project.folder / "go.work").read_text()
+
+
+def the_go_installer_leaves_the_vendor_folder_alone(clone):
+    project, install = make_project(clone, "python"), clone / "kits/go/install"
+    make_go_module(project.folder, "shop")
+    make_go_module(project.folder / "prices", "shop.test/prices")
+    (project.folder / "prices/shop_test.go").unlink()
+    (project.folder / "shop.go").write_text('package shop\n\nimport _ "shop.test/prices"\n')
+    script = "go mod edit -require=shop.test/prices@v0.0.0 -replace=shop.test/prices=./prices; mv shop_test.go later; go mod vendor"
+    project.run("sh", "-ec", script + "; mv later shop_test.go; echo '// mended' >> vendor/shop.test/prices/shop.go; cp -R vendor .before")
+    project.run("sh", "-ec", '"$0"; diff -r .before vendor; go vet', install)
+    project.run("sh", "-ec", 'rm -r vendor .ottla; "$0"; cp -R .before vendor', install)
+    assert "run: go mod vendor" in project.run(install)
+    project.run("diff", "-r", ".before", "vendor")
+
+
+def the_go_installer_changes_nothing_of_a_file_but_its_imports(clone):
+    project, install = make_project(clone, "python"), clone / "kits/go/install"
+    project.run(install)
+    # KIT marks the imports.
+    files = {
+        "broken_test.go": 'package shop\n\nimport "KIT"\n\nfunc unfinished( {\n',
+        "windows_lines.go": 'package shop\r\n\r\nimport (\r\n\tkit   "KIT" // var\r\n\t_ `KIT/kafka`\r\n)\r\nvar  x = 1',
+        "text.go": '/*\nimport "example.com/ottla"\n*/\npackage shop; import ("KIT")\nvar names = []string{\n\t"example.com/ottla",\n}\n',
+        "testdata/input.go": 'package input\nimport "example.com/ottla"\n',
+    }
+    (project.folder / "testdata").mkdir()
+    for name, text in files.items():
+        (project.folder / name).write_bytes(text.replace("KIT", "example.com/ottla").encode())
+    project.run(install, "--as-package")
+    for name, text in files.items():
+        expect((project.folder / name).read_bytes().decode(), text.replace("KIT", "shop/.ottla"), name)
+    assert not (project.folder / ".ottla/go").exists()
+
+
+def the_go_installer_does_not_raise_the_version_of_go(clone):
+    project = make_project(clone, "python")
+    (project.folder / "go.mod").write_text("module shop\n\ngo 1.20\n")
+    assert "go get go@1.21" in project.run(clone / "kits/go/install", code=1)
+    expect((project.folder / "go.mod").read_text(), "module shop\n\ngo 1.20\n")
+    assert not (project.folder / ".ottla").exists()
+
+
 def a_dockerfile_that_copies_only_go_mod_still_builds(clone):
     project = make_project(clone, "python")
     make_go_module(project.folder, "shop.test/orders")
@@ -212,6 +265,8 @@ with tempfile.TemporaryDirectory(prefix="ottla-kits-") as work:
     check_each([maven_installs_the_kit_with_its_binary, a_checkout_of_a_go_project_works_with_and_without_vendoring], clone)
     check_each([the_modules_of_a_go_workspace_each_install_the_kit, a_dockerfile_that_copies_only_go_mod_still_builds], clone)
     check_each([a_go_project_with_the_kit_as_a_module_is_warned_of_its_dockerfile], clone)
+    check_each([a_go_workspace_chooses_another_copy_when_its_own_becomes_a_package, the_go_installer_leaves_the_vendor_folder_alone], clone)
+    check_each([the_go_installer_changes_nothing_of_a_file_but_its_imports, the_go_installer_does_not_raise_the_version_of_go], clone)
     check_each([a_wrong_binary_is_named, npm_has_the_version_of_cargo, the_kits_break_nothing_on_windows], clone)
     check_each([the_image_takes_the_build_of_the_checkout], clone)
     check_each([pnpm_asks_no_registry_for_a_release, the_action_builds_once_and_starts_a_broker], clone)
