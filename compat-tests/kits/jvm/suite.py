@@ -17,6 +17,7 @@ from verdicts import Shared, Verdict, check_each, is_selected
 
 WORK = Path(os.environ["WORK"]).resolve()
 ANNOUNCEMENT = "runs on Ottla instead of Apache Kafka; -Dottla.enabled=false turns this off"
+CONTAINER = "org.testcontainers.kafka.KafkaContainer"
 # The tests that know nothing of Ottla and need no Docker. Kafka 4.4's own embedded cluster of three can hang at its start.
 ORDINARY = {"boot3": ["ListenerTest", "TransactionTest", "WithoutContextTest"], "boot4": ["ListenerTest", "TransactionTest"]}
 
@@ -110,7 +111,11 @@ def java(project, *arguments, path=None, **variables):
 
 
 def output(*arguments, **options):
-    return java(*arguments, **options).communicate(timeout=120)[0]
+    with java(*arguments, **options) as jvm:
+        try:
+            return jvm.communicate(timeout=120)[0]
+        finally:
+            jvm.kill()
 
 
 def expect(part, text):
@@ -187,6 +192,7 @@ def a_binary_that_cannot_start_replaces_nothing_and_a_line_says_so(project):
     text = output(project, "sample.Program", "install", path=f"{WORK}/refused.jar:{without_binaries(project)}")
     expect("java.lang.Object", text)
     expect("cannot start: it ended with 126", text)
+    assert "there is no binary" not in text, text
 
 
 def the_property_turns_the_replacements_off(project):
@@ -227,6 +233,44 @@ def a_line_names_whoever_starts_a_real_kafka(project):
     expect("offset 0 in 1", text)
     starters = re.findall("Ottla: (.*) starts a real Kafka", text)
     assert starters == ["sample.RealKafka", *(f"a container of {image}" for image in brokers)], text
+
+
+def after_first_zone(project, case, *loaded, options=(), **more):
+    text = output(project, *options, "sample.TimeZones", case, *loaded, **more)
+    expect("the program has ended", text)
+    return text
+
+
+def the_first_time_zone_initializes_no_class_of_a_library(project):
+    """Another thread may be initializing that class, and waiting for the time zones."""
+    spring = [f"org.springframework.kafka.test.EmbeddedKafka{kind}Broker" for kind in ("Kraft", "ZK")]
+    text = after_first_zone(project, "plain", CONTAINER, *spring, "kafka.server.KafkaServer", options=["-Xlog:class+init"])
+    initialized = re.findall(r"Initializing '([\w/$]+)", text)
+    assert "ottla/test/replace/Agent" in initialized, "the kit has changed no class"
+    libraries = [name for name in initialized if not re.match("(java|javax|jdk|sun|com/sun|ottla|sample)/", name)]
+    assert not libraries, libraries
+
+
+def a_log_manager_that_needs_a_time_zone_does_not_hang_the_jvm(project):
+    text = after_first_zone(project, "logging", CONTAINER, options=["-Djava.util.logging.manager=sample.TimeZones$Manager"])
+    expect("call Ottla.install()", text)
+
+
+def a_jvm_without_a_library_for_kafka_does_not_unpack_the_binary(project):
+    path = ":".join(["target/test-classes", *map(str, WORK.glob(f"kit/ottla/*/*/*-{VERSION}.jar"))])
+    after_first_zone(project, "plain", path=path, XDG_CACHE_HOME=str(WORK / "unused cache"))
+    assert not (WORK / "unused cache").exists(), "the binary is unpacked"
+
+
+def mocks_that_were_made_before_the_kit_was_called_stay_mocks(project):
+    text = after_first_zone(project, "mocks")
+    assert "Ottla:" not in text, text
+
+
+def a_line_says_that_another_agent_has_needed_the_first_time_zone(project):
+    with zipfile.ZipFile(WORK / "agent.jar", "w") as jar:
+        jar.writestr("META-INF/MANIFEST.MF", "Premain-Class: sample.TimeZones\n")
+    expect("call Ottla.install()", after_first_zone(project, "plain", options=[f"-javaagent:{WORK}/agent.jar"]))
 
 
 def scala_sample(name):
@@ -285,7 +329,7 @@ def run_scala(name, tests):
 def without_a_binary_nothing_is_replaced_and_a_line_says_so(project):
     text = output(project, "-Dos.arch=ppc64le", "sample.Program", "install")
     expect("java.lang.Object", text)
-    expect("no binary for Linux on ppc64le, so the tests run on Apache Kafka", text)
+    expect("no working binary for Linux on ppc64le, so the tests run on Apache Kafka", text)
 
 
 def testng_gets_a_secured_container_whose_misspelt_setting_is_named(project):
@@ -316,6 +360,11 @@ MORE_PROGRAM_TESTS = [
     a_container_or_a_rule_that_junit_4_has_loaded_runs_on_ottla,
     a_line_names_whoever_starts_a_real_kafka,
     a_jvm_on_musl_does_not_take_the_binary_for_glibc,
+    the_first_time_zone_initializes_no_class_of_a_library,
+    a_log_manager_that_needs_a_time_zone_does_not_hang_the_jvm,
+    a_jvm_without_a_library_for_kafka_does_not_unpack_the_binary,
+    mocks_that_were_made_before_the_kit_was_called_stay_mocks,
+    a_line_says_that_another_agent_has_needed_the_first_time_zone,
 ]
 EMBEDDED_KAFKA_TESTS = [
     embedded_kafka_under_scalatest_runs_on_ottla,

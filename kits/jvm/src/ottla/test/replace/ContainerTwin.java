@@ -16,10 +16,6 @@ import ottla.test.OttlaException;
 
 /** Runs a child process for a Kafka container whose class was loaded too early to be rebased. */
 final class ContainerTwin extends OttlaContainer<ContainerTwin> {
-    private static final String PACKAGE = "org.testcontainers.containers.";
-    private static final Set<String> METHODS = Set.of("start", "stop", "isRunning", "isCreated", "isHealthy", "getDockerImageName",
-        "getContainerId", "getDockerClient", "getContainerName", "getHost", "getMappedPort", "getLogs", "followOutput", "execInContainer");
-
     private final GenericContainer<?> original;
 
     private ContainerTwin(GenericContainer<?> original) throws ExecutionException, IllegalAccessException, InterruptedException {
@@ -34,33 +30,6 @@ final class ContainerTwin extends OttlaContainer<ContainerTwin> {
         }
         hasFiles = !Reflection.<Map<?, ?>>field(original, "copyToTransferableContainerPathMap", Map.of()).isEmpty();
         Reflection.<Collection<?>>field(original, "createContainerCmdModifiers", Set.of()).forEach(this::addModifier);
-    }
-
-    static void install() {
-        Twins.makeAt("start", ContainerTwin::make);
-        for (String name : new String[] {"GenericContainer", "Container", "ContainerState"}) {
-            Twins.patch(PACKAGE + name, PACKAGE + "BindMode", METHODS);
-        }
-    }
-
-    private static Object make(Object container) {
-        if (container instanceof OttlaContainer || !isKafka(container.getClass())) {
-            return null;
-        }
-        try {
-            ContainerTwin twin = new ContainerTwin((GenericContainer<?>) container);
-            if (!twin.needsDocker()) {
-                return twin;
-            }
-            Replacements.sayKafkaStarts("a container of " + twin.getDockerImageName());
-            return null;
-        } catch (ExecutionException | IllegalAccessException | InterruptedException e) {
-            throw new OttlaException("Ottla cannot take the place of " + container.getClass().getName(), e);
-        }
-    }
-
-    private static boolean isKafka(Class<?> type) {
-        return type != null && (Replacements.CONTAINERS.contains(type.getName()) || isKafka(type.getSuperclass()));
     }
 
     /** Testcontainers 1.19 gave them a type of their own. */
@@ -93,5 +62,44 @@ final class ContainerTwin extends OttlaContainer<ContainerTwin> {
     @Override
     protected void containerIsStopped(InspectContainerResponse info) {
         Reflection.call(original, GenericContainer.class, "containerIsStopped", new Class<?>[] {InspectContainerResponse.class}, info);
+    }
+
+    /** A class of its own, because a static method of the twin would initialize {@code GenericContainer}. */
+    static final class Maker {
+        private static final String PACKAGE = "org.testcontainers.containers.";
+        private static final Set<String> METHODS = Set.of("start", "stop", "isRunning", "isCreated", "isHealthy", "getDockerImageName",
+            "getContainerId", "getDockerClient", "getContainerName", "getHost", "getMappedPort", "getLogs", "followOutput",
+            "execInContainer");
+
+        private Maker() { }
+
+        static void install() {
+            Twins.makeAt("start", Maker::make);
+            for (String name : new String[] {"GenericContainer", "Container", "ContainerState"}) {
+                Twins.patch(PACKAGE + name, PACKAGE + "BindMode", METHODS);
+            }
+        }
+
+        private static Object make(Object container) {
+            // No constructor has filled the fields of a mock.
+            boolean isMock = Reflection.field(container, "dependencies", null) == null;
+            if (isMock || container instanceof OttlaContainer || !isKafka(container.getClass())) {
+                return null;
+            }
+            try {
+                ContainerTwin twin = new ContainerTwin((GenericContainer<?>) container);
+                if (!twin.needsDocker()) {
+                    return twin;
+                }
+                Replacements.sayKafkaStarts("a container of " + twin.getDockerImageName());
+                return null;
+            } catch (ExecutionException | IllegalAccessException | InterruptedException e) {
+                throw new OttlaException("Ottla cannot take the place of " + container.getClass().getName(), e);
+            }
+        }
+
+        private static boolean isKafka(Class<?> type) {
+            return type != null && (Replacements.CONTAINERS.contains(type.getName()) || isKafka(type.getSuperclass()));
+        }
     }
 }

@@ -11,6 +11,7 @@ import java.util.List;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Predicate;
+import java.util.stream.Stream;
 import ottla.test.Ottla;
 import ottla.test.OttlaException;
 
@@ -23,6 +24,9 @@ public final class Replacements {
     private static final ClassLoader LOADER = Replacements.class.getClassLoader();
     private static final String SPRING = "org.springframework.kafka.test.";
     private static final String STREAMS = "org.apache.kafka.streams.integration.utils.";
+    /** With the containers, a class of each library that has something to replace. */
+    private static final List<String> LIBRARIES = List.of(SERVER, SPRING + "EmbeddedKafkaBroker", STREAMS + "EmbeddedKafkaCluster",
+        "kafka.testkit.KafkaClusterTestKit", "org.apache.kafka.common.test.KafkaClusterTestKit");
     private static final String SWITCH = "-Dottla.enabled=false";
     private static final Set<String> SAID = ConcurrentHashMap.newKeySet();
     private static final String TOO_LATE = "it has been loaded already. Run the tests on the JUnit Platform, "
@@ -41,7 +45,7 @@ public final class Replacements {
 
     /** Throws if an original has been loaded already, and can get no twin. */
     public static synchronized void install() {
-        defineOnce(name -> true);
+        defineOnce(name -> true, List.of());
         if (!MISSED.isEmpty()) {
             throw new OttlaException(cannotReplace(MISSED.get(0), TOO_LATE));
         }
@@ -49,24 +53,28 @@ public final class Replacements {
 
     /** For the triggers that can come too late through no fault of the test, which then runs as it would without the kit. */
     public static synchronized void installLate() {
-        defineOnce(name -> true);
+        defineOnce(name -> true, List.of());
         MISSED.forEach(name -> say(name + " still runs on Apache Kafka, because " + TOO_LATE));
     }
 
-    /** For a trigger that can come while a nested class of Kafka's test kit runs, whose outer class must then stay as it is. */
-    static synchronized void installAnywhere() {
-        defineOnce(name -> name.startsWith(SPRING) || CONTAINERS.contains(name));
+    /**
+     * For a trigger that can come while a nested class of Kafka's test kit runs, whose outer class must then stay as it is.
+     * {@code callers} are the classes on the trigger's stack.
+     */
+    static synchronized void installAnywhere(List<String> callers) {
+        defineOnce(name -> name.startsWith(SPRING) || CONTAINERS.contains(name), callers);
     }
 
-    private static void defineOnce(Predicate<String> isDue) {
+    /** Initializes no class of a library, because another thread may be doing so while it waits for the trigger. */
+    private static void defineOnce(Predicate<String> isDue, List<String> callers) {
         // The application's loaders have got the replacements from QuarkusTrigger.
         boolean isInQuarkus = String.valueOf(LOADER).contains("Quarkus Base Runtime ClassLoader");
-        if (failure == null && !isInQuarkus && isActive()) {
+        if (failure == null && !isInQuarkus && isWanted() && isActive()) {
             try {
                 wanted = wanted == null ? definitions() : wanted;
                 wanted.stream().filter(it -> isDue.test(it.name) && DONE.add(it.name)).forEach(Replacements::define);
                 if (DONE.add(SERVER) && exists(SERVER)) {
-                    ServerTwin.install();
+                    ServerTwin.install(callers);
                 }
             } catch (OttlaException e) {
                 // Not every trigger's caller passes a failure on.
@@ -96,14 +104,19 @@ public final class Replacements {
         return all.definitions;
     }
 
-    /** Whether anything is to be replaced. If only the binary is missing, a line says so. */
+    /** Whether there is a library to replace. This is asked first, because looking for the binary unpacks and runs it. */
+    static boolean isWanted() {
+        return isEnabled() && Stream.concat(LIBRARIES.stream(), CONTAINERS.stream()).anyMatch(Replacements::exists);
+    }
+
+    /** Whether the kit is turned on and can run. If only the binary is missing, a line says so. */
     static boolean isActive() {
         if (!isEnabled()) {
             return false;
         }
         if (!Ottla.isAvailable()) {
             String machine = System.getProperty("os.name") + " on " + System.getProperty("os.arch");
-            say("there is no binary for " + machine + ", so the tests run on Apache Kafka; OTTLA_BIN can name one");
+            say("there is no working binary for " + machine + ", so the tests run on Apache Kafka; OTTLA_BIN can name one");
             return false;
         }
         return true;
@@ -247,7 +260,7 @@ public final class Replacements {
             throw new OttlaException(cannotReplace(definition.name, e.toString()), e);
         }
         if (CONTAINERS.contains(definition.name)) {
-            ContainerTwin.install();
+            ContainerTwin.Maker.install();
         } else if (definition.name.startsWith(SPRING)) {
             SpringTwin.install(definition.name, definition.neighbour);
         } else {

@@ -43,13 +43,13 @@ final class ServerTwin implements Replacement {
         saved = Path.of(Listeners.split(String.valueOf(settings.getOrDefault("log.dirs", settings.get("log.dir")))).get(0), "ottla");
     }
 
-    static void install() {
+    static void install(List<String> callers) {
         Twins.makeAt("startup", ServerTwin::make);
         Stream.concat(BROKERS.stream(), Stream.of(CONTROLLER)).filter(Replacements::exists)
             .forEach(name -> Twins.patch(name, "kafka.server.KafkaConfig", METHODS));
         // The kit may be called for the first time from inside a start.
-        if (callers().stream().anyMatch(BROKERS::contains)) {
-            sayKafkaStarts(callers());
+        if (callers.stream().anyMatch(BROKERS::contains)) {
+            sayKafkaStarts(callers);
         }
     }
 

@@ -24,6 +24,10 @@ final class SpringTwin {
     }
 
     private static Object make(Object original) {
+        // No constructor has filled the fields of a mock.
+        if (Reflection.field(original, "brokerProperties", null) == null) {
+            return null;
+        }
         // It was started on Kafka before its class was patched.
         if (Reflection.field(original, "initialized", new AtomicBoolean()).get()) {
             return null;
