@@ -24,7 +24,7 @@ pub(super) struct LogReports {
     /// The brokers whose latest heartbeat was of a release that sends no reports.
     old_brokers: BTreeSet<BrokerId>,
     departures: BTreeMap<BrokerId, Departure>,
-    /// The offset of the departure at which each replica last left its ISR.
+    /// The offset of the departure at which each replica last left its ISR or its ELR.
     exits: BTreeMap<(TopicId, i32, BrokerId), Offset>,
 }
 
@@ -56,7 +56,8 @@ impl LogReports {
 
     pub fn note_departure(&mut self, image: &Image, id: BrokerId, offset: Offset) {
         for (topic, index, partition) in image.topics().partitions() {
-            if partition.replicas.len() > 1 && partition.isr.contains(&id) {
+            let is_electable = partition.isr.contains(&id) || partition.elr.contains(&id);
+            if partition.replicas.len() > 1 && is_electable {
                 self.exits.insert((topic.id, index, id), offset);
             }
         }

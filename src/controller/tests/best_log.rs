@@ -120,6 +120,7 @@ fn a_new_controller_waits_for_an_eligible_replica_that_crashed_just_before_the_l
     fixture.replace_controller();
     fixture.return_from_crash(3, 10);
     fixture.return_from_crash(1, 90);
+    fixture.report_end(3, 10);
     assert_eq!(fixture.leader(), None);
     fixture.report_end(2, 100);
     fixture.keep_alive(&[2]);
