@@ -348,7 +348,9 @@ impl LogDir {
         let is_start_flushed = loader.recovery_point >= Some(log.first_base_offset());
         let damaged_from = log.lost_start().filter(|_| !is_start_flushed).or(gap).or(damaged_from);
         let committed_offset = high_watermark;
-        let high_watermark = high_watermark.clamp(log.start_offset(), log.end_offset());
+        // Segments that are lost may have had records that were never committed.
+        let start_offset = log.lost_start().unwrap_or(Offset::MAX).min(log.start_offset());
+        let high_watermark = high_watermark.clamp(start_offset, log.end_offset());
         let is_unused = checkpoints.unlisted_logs_are_new
             && !self.is_new
             && log.end_offset() == 0

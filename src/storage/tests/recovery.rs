@@ -411,6 +411,23 @@ fn a_log_is_damaged_if_a_segment_was_removed_after_a_clean_shutdown() {
     }
 }
 
+#[test]
+fn the_loss_of_the_first_segment_commits_nothing() {
+    let disk = TestDisk::new(small_config());
+    let dir = disk.open().unwrap();
+    let mut log = disk.create(&dir);
+    fill(&mut log, 5);
+    log.roll(NOW).unwrap();
+    fill(&mut log, 1);
+    let plans = [log.close().unwrap()];
+    log.complete_flush(&plans[0]);
+    dir.close_cleanly(&plans, &[log.checkpoint_row(partition(), 3)], 7).unwrap();
+    drop((log, dir));
+    disk.files.remove_file(&disk.path.join("orders-0/00000000000000000000.log")).unwrap();
+    let loaded = disk.load(&disk.open().unwrap(), Some(7)).logs.remove(0);
+    assert_eq!((loaded.log.lost_start(), loaded.high_watermark), (Some(0), 3));
+}
+
 /// After a failed fsync, the kernel marks the unwritten pages as clean.
 #[test]
 fn data_that_a_failed_fsync_left_in_the_page_cache_is_durable_after_a_restart() {
