@@ -53,6 +53,10 @@ impl RequestGate {
         GateHold(self.state.clone())
     }
 
+    pub fn is_held(&self) -> bool {
+        self.state.borrow().hold_count > 0
+    }
+
     pub(crate) async fn wait_for_hold(&self) {
         let _ = self.state.subscribe().wait_for(|state| state.hold_count > 0).await;
     }

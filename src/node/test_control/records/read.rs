@@ -234,6 +234,10 @@ impl TopicRead<'_> {
         for index in all.filter(|index| query.partition.is_none_or(|it| it == *index)) {
             let name = TopicPartition::new(topic.name.clone(), index);
             let leader = running.leader(&name)?;
+            // A restore raises the epoch before it replaces the log.
+            if running.control.hooks.gate.is_held() {
+                return Err(Obstacle::Outage("another call holds the brokers".to_owned()));
+            }
             let read = self.partitions.entry(index).or_default();
             let log = Some((topic.id, leader.epoch, leader.offsets.start));
             if read.log != log {
