@@ -187,3 +187,18 @@ fn a_start_is_not_flushed_while_the_epochs_name_the_record_before_it() {
     log.advance_start_offset(7).unwrap();
     assert!(!log.has_flushed_start());
 }
+
+#[test]
+fn a_start_that_falls_back_in_a_crash_gets_the_epochs_of_its_records_again() {
+    let (disk, dir, mut log) = tiered_log();
+    let later = LeaderEpoch(EPOCH.0 + 1);
+    log.append_marker(&marker(1, 0, true, 0), None, 0, later, NOW).unwrap();
+    log.roll(NOW).unwrap();
+    log.advance_start_offset(21).unwrap();
+    log.flush().unwrap();
+    drop((dir, log));
+    disk.write_checkpoint("recovery-point-offset-checkpoint", 21);
+    let (_dir, log) = disk.reopen(None);
+    assert_eq!(offsets(&log), [0, 7, 21]);
+    assert_eq!([19, 20].map(|it| log.epoch_for_offset(it)), [Some(EPOCH), Some(later)]);
+}

@@ -82,7 +82,7 @@ impl LogLoader {
         log.set_aside = set_aside;
         let epochs =
             if listing.has_epoch_checkpoint { read_epochs(&self.partition_dir)? } else { None };
-        let has_epochs = epochs.is_some();
+        let has_epochs = epochs.as_ref().is_some_and(|it| self.are_complete(it, first.base_offset));
         log.epochs = epochs.unwrap_or_default();
         log.checkpointed_epochs = Some(log.epochs.clone());
         log.findings = StartupFindings {
@@ -117,6 +117,14 @@ impl LogLoader {
     /// The higher of the start in the checkpoint and that in a tiered log's state.
     fn stored_start(&self) -> Offset {
         self.state_file.state().history.map_or(0, |it| it.start_offset).max(self.start_offset)
+    }
+
+    /// A flush may have stored the epochs of a start that a tiered log's state did not have yet. The
+    /// log would then take the epochs of its first records from the bucket's evicted ones.
+    fn are_complete(&self, epochs: &LeaderEpochs, first_base_offset: Offset) -> bool {
+        let start = self.stored_start().max(first_base_offset);
+        self.state_file.state().history.is_none()
+            || epochs.entries().first().is_none_or(|it| it.1 <= start)
     }
 
     /// See [`Log::recorded_start`].
