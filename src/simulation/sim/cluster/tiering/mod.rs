@@ -121,8 +121,20 @@ fn find_backlog(cluster: &SimCluster, key: PartitionKey) -> Option<String> {
             true => ", after tiering was turned off before a damaged replica had read its bucket",
             false => "",
         };
-        Some(format!("the {task} of broker {node} do not catch up{cause}\n{partition}"))
+        let log = replica.peek_log(|log| describe_segments(log, &manifest))?;
+        Some(format!("the {task} of broker {node} do not catch up{cause}\n{partition}\n{log}"))
     })
+}
+
+/// What decides whether each segment can be evicted.
+fn describe_segments(log: &Log, manifest: &Manifest) -> String {
+    let lines = log.segments().into_iter().map(|segment| {
+        let end = segment.next_base_offset;
+        let epochs = (log.epoch_for_offset(end - 1), manifest.epoch_for_offset(end - 1));
+        let is_flushed = log.has_flushed_segments_below(end);
+        format!("  {segment:?}, own and bucket's last epoch {epochs:?}, flushed {is_flushed}\n")
+    });
+    format!("{}  {:?}", String::from_iter(lines), log.history())
 }
 
 /// Asserts that uploads, evictions and deletions catch up.

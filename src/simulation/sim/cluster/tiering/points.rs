@@ -3,7 +3,10 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::super::client::Destination;
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::{ListOffsetsRequest, TopicName};
+
+use super::super::client::{ClusterClient, Destination};
 use super::super::hosts::SimCluster;
 use super::super::model::{Batch, BucketCopy, PartitionKey};
 use super::super::scenarios::SECOND;
@@ -49,9 +52,13 @@ pub async fn first_time_with(cluster: &SimCluster, keys: &[PartitionKey]) -> i64
     time_ms
 }
 
-pub async fn delete_records(cluster: &SimCluster, key: PartitionKey) {
-    let topic =
+fn name_of(cluster: &SimCluster, key: PartitionKey) -> TopicName {
+    let name =
         cluster.image().topics().by_id(TopicId(key.topic_id)).expect("a topic").name.to_string();
+    topic_name(name.leak())
+}
+
+pub async fn delete_records(cluster: &SimCluster, key: PartitionKey) {
     let (leader, end) = (
         Destination::Leader { topic_id: key.topic_id, index: key.index },
         cluster.observer().records.committed_end(key),
@@ -59,7 +66,7 @@ pub async fn delete_records(cluster: &SimCluster, key: PartitionKey) {
     operator::delete_records(
         &mut cluster.insisting_client(),
         leader,
-        topic_name(topic.leak()),
+        name_of(cluster, key),
         key.index,
         end,
     )
@@ -112,8 +119,11 @@ pub async fn read_partition(
             client.request(leader, &request, 13, |it| it.responses[0].partitions[0].error_code);
         let data = response.await.expect("an answer").responses.remove(0).partitions.remove(0);
         if data.error_code == OFFSET_OUT_OF_RANGE {
-            let start = start_offset(cluster, key);
-            assert!(start > offset, "a restored partition ends before {offset}");
+            let start = start_offset(&mut client, name_of(cluster, key), key).await;
+            assert!(
+                start > offset,
+                "a restored partition ends before {offset}, and starts at {start}"
+            );
             offset = start;
             continue;
         }
@@ -126,13 +136,17 @@ pub async fn read_partition(
     }
 }
 
-fn start_offset(cluster: &SimCluster, key: PartitionKey) -> Offset {
-    let replicas = cluster
-        .topology
-        .brokers
-        .iter()
-        .filter_map(|it| cluster.observer().records.replica(*it, key));
-    replicas.filter_map(|it| it.snapshot()).map(|it| it.start_offset).fold(0, Offset::max)
+async fn start_offset(client: &mut ClusterClient, topic: TopicName, key: PartitionKey) -> Offset {
+    const EARLIEST_TIMESTAMP: i64 = -2;
+    let partition = ListOffsetsPartition::default()
+        .with_partition_index(key.index)
+        .with_timestamp(EARLIEST_TIMESTAMP);
+    let topic = ListOffsetsTopic::default().with_name(topic).with_partitions(vec![partition]);
+    let request =
+        ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
+    let leader = Destination::Leader { topic_id: key.topic_id, index: key.index };
+    let response = client.request(leader, &request, 7, |it| it.topics[0].partitions[0].error_code);
+    response.await.expect("an answer").topics[0].partitions[0].offset
 }
 
 /// Starts a restore, and asserts that the partitions have those `states`, and after them only the markers
