@@ -47,7 +47,8 @@ impl Files {
         Ok(if_found(result)? == Some(true))
     }
 
-    /// Durably replaces a [shared](Self::is_shared) file with a copy. Open handles keep the old one.
+    /// Durably replaces a [shared](Self::is_shared) file with a copy. Open handles keep the old one,
+    /// except on Windows.
     pub fn unshare(&self, path: &Path) -> io::Result<()> {
         if !self.is_shared(path)? {
             return Ok(());
