@@ -112,7 +112,13 @@ impl Partition {
         self.with_disk(|state, wakeups| {
             let AppendParams { batch, acks, config, .. } = *params;
             let epoch = state.role().leader_epoch;
-            let log = writable_log(state, acks, params.leader_epoch, config)?;
+            let log = match writable_log(state, acks, params.leader_epoch, config) {
+                Ok(log) => log,
+                Err(error) => {
+                    note_refusal(state, params);
+                    return Err(error);
+                }
+            };
             let log_start_offset = log.start_offset();
             let info = write_batch(log, params, epoch)
                 .map_err(|error| AppendError::Storage { error, log_start_offset })?;
@@ -224,6 +230,15 @@ fn writable_log<'a>(
         return Err(AppendError::NotWritable { error, log_start_offset: log.start_offset() });
     }
     Ok(log)
+}
+
+#[cold]
+fn note_refusal(state: &mut PartitionState, params: &AppendParams<'_>) {
+    if state.mirror().is_some()
+        && let Some(log) = state.log_mut()
+    {
+        log.note_refused_batch(&params.batch.header, params.now_ms);
+    }
 }
 
 #[inline]

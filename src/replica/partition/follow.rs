@@ -137,6 +137,7 @@ impl Partition {
         let config = self.config();
         self.with_disk(|state, wakeups| {
             let high_watermark = state.high_watermark().max(records.high_watermark);
+            let is_closed = state.role().partition.is_closed();
             let Some(log) = log_at(state, position) else { return Ok(ReplicatedAppend::default()) };
             // A full disk must not keep the log start from moving, which is what frees space.
             let reserved =
@@ -150,6 +151,9 @@ impl Partition {
                     now_ms,
                 )
             });
+            if is_closed {
+                log.expire_copied_producers(records.batches, now_ms);
+            }
             let end_offset = log.end_offset();
             let has_rolled = log.active_base_offset() != segment;
             // The offset is within the log, so this cannot fail.

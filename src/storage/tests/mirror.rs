@@ -214,3 +214,29 @@ fn copy_garbage(seed: u64) {
 fn garbage_with_a_valid_crc_is_refused_or_survives_a_restart_and_the_opening() {
     seeds::run_each(0..2_200 / u64::from(seeds::stride()), copy_garbage).for_each(drop);
 }
+
+#[test]
+fn a_batch_does_not_overtake_one_that_the_closed_copy_has_refused() {
+    let disk = TestDisk::new(small_config());
+    let mut log = disk.create(&disk.open().unwrap());
+    let [first, second] = [0, 1].map(|sequence| producer_batch(1, 0, sequence, 1, false));
+    log.note_refused_batch(&first.header, NOW);
+    let offsets = [&second, &first, &second].map(|it| crate::testing::append(&mut log, it).ok());
+    assert_eq!(offsets, [None, Some(0), Some(1)]);
+    assert!(log.producers().verifications.is_empty());
+}
+
+#[test]
+fn a_copy_keeps_only_a_few_producers_that_its_source_has_forgotten() {
+    let disk = TestDisk::new(small_config());
+    let mut log = disk.create(&disk.open().unwrap());
+    for (ids, age_ms, expected) in [(0..10, 1 << 30, 10), (10..100, 1 << 30, 0), (100..200, 0, 100)]
+    {
+        let age = |header: &mut BatchHeader| header.max_timestamp = NOW - age_ms;
+        let batches = ids.flat_map(|id| copied(&producer_batch(id, 0, 0, 1, false), id, age));
+        let batches = Vec::from_iter(batches);
+        assert_eq!(append(&mut log, &batches), None);
+        log.expire_copied_producers(&batches.into(), NOW);
+        assert_eq!(log.producers().iter().len(), expected);
+    }
+}

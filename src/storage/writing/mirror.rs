@@ -3,10 +3,12 @@
 //! The copied batches keep their leader epochs, which are all below the epoch in which the copy is
 //! opened. So every replica can tell where they end.
 
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
 
 use super::log::Log;
-use super::producer_state::NO_COORDINATOR_EPOCH;
+use super::producer_state::{NO_COORDINATOR_EPOCH, VerificationEntry};
 use crate::clean::Reliance;
 use crate::error::{DiskError, LogClientError, StorageError};
 use crate::reading::view::LogView;
@@ -16,6 +18,10 @@ use ottla_protocol::batch::{
     self, BatchBuilder, BatchHeader, Compression, compute_crc, parse_txn_marker,
 };
 use ottla_protocol::messages::ottla_mirror::COPIED_OFFSET_MAX;
+
+const WAITING_PRODUCERS_MAX: usize = 10_000;
+/// So many may still be running, and only write old timestamps.
+const OLD_PRODUCERS_MAX: usize = 64;
 
 #[derive(Clone, Copy)]
 pub(super) struct CopiedEnd {
@@ -47,6 +53,34 @@ impl Log {
         // The first batch of a log may begin before its start.
         self.advance_start_offset(start_offset.min(self.end_offset))?;
         Ok(result?)
+    }
+
+    /// Keeps a producer's later batches from overtaking one that the closed copy has refused. A log takes
+    /// any sequence from a producer that it does not know.
+    pub fn note_refused_batch(&mut self, header: &BatchHeader, now_ms: i64) {
+        let has_room = self.producers.verifications.len() < WAITING_PRODUCERS_MAX;
+        if header.has_producer_id() && !header.is_transactional() && has_room {
+            let entry = VerificationEntry {
+                guard: 0,
+                epoch: header.producer_epoch,
+                lowest_sequence: header.base_sequence,
+                started_ms: now_ms,
+                bumps_epoch: false,
+            };
+            self.producers.start_verification(header.producer_id, entry);
+        }
+    }
+
+    /// Drops the producers that the source has long forgotten, if `batches` are that old. The periodic
+    /// check would come too late for a history that is copied in minutes.
+    pub fn expire_copied_producers(&mut self, batches: &Bytes, now_ms: i64) {
+        let expiration_ms = self.dir.producer_expiration_ms.load(Ordering::Relaxed);
+        let is_old = |it: BatchHeader| now_ms.saturating_sub(it.max_timestamp) >= expiration_ms;
+        if self.producers.iter().len() > OLD_PRODUCERS_MAX
+            && BatchHeader::parse(batches).is_ok_and(is_old)
+        {
+            self.expire_producers(now_ms);
+        }
     }
 
     fn check_mirrored(

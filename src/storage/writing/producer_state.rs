@@ -305,7 +305,9 @@ impl ProducerTable {
         let sent = header.base_sequence;
         let reject =
             |last| Err(LogClientError::OutOfOrderSequence { producer_id, epoch, sent, last });
-        let verification = self.verifications.get(&producer_id).filter(|v| v.epoch == epoch);
+        let is_awaited = header.is_transactional() || entry.is_none();
+        let verification =
+            self.verifications.get(&producer_id).filter(|v| v.epoch == epoch && is_awaited);
         if let Some(verification) = verification {
             let too_early = sent > verification.lowest_sequence;
             let not_first = verification.bumps_epoch && entry.is_none() && sent != 0;
@@ -389,7 +391,9 @@ impl ProducerTable {
             return None;
         }
         // An unclean election may have left a transaction of an earlier epoch open.
-        if header.is_transactional() && producer.epoch != header.producer_epoch {
+        if !self.verifications.is_empty()
+            && (!header.is_transactional() || producer.epoch != header.producer_epoch)
+        {
             self.verifications.remove(&producer_id);
         }
         producer.update_epoch(header.producer_epoch);
