@@ -270,6 +270,7 @@ async fn adopt_one(broker: &Broker, txn: &AdoptedTransaction) -> ErrorCode {
         producer: ProducerIdAndEpoch::new(txn.producer_id, txn.producer_epoch),
         timeout_ms: txn.timeout_ms,
         state,
+        replaces_before_ms: txn.replaces_before_ms,
     });
     adoption.await.map_or_else(|error| error_mapping::txn_code(&error), |()| ErrorCode::None)
 }

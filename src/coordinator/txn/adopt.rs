@@ -13,6 +13,8 @@ pub struct AdoptTxnParams {
     pub producer: ProducerIdAndEpoch,
     pub timeout_ms: i32,
     pub state: TxnState,
+    /// What has been done with the id here before this time is given up, such as a rehearsal.
+    pub replaces_before_ms: i64,
 }
 
 /// The previous producer id of an adopted id. A client's first change replaces it.
@@ -24,23 +26,29 @@ impl TxnMetadata {
     }
 }
 
+fn is_finished(state: TxnState) -> bool {
+    matches!(state, TxnState::Empty | TxnState::CompleteCommit | TxnState::CompleteAbort)
+}
+
 impl TxnRequest for AdoptTxnParams {
-    /// An id that has been used here stays as it is, and gets `InvalidProducerIdMapping`.
+    /// An id that is in use here stays as it is, and gets `InvalidProducerIdMapping`.
     type Response = Result<(), TxnError>;
 
     fn validate(&self, _: &TxnKeys) -> Result<(), TxnError> {
-        let is_valid = matches!(
-            self.state,
-            TxnState::Empty | TxnState::CompleteCommit | TxnState::CompleteAbort
-        ) && self.producer.id.0 >= 0
+        let is_valid = is_finished(self.state)
+            && self.producer.id.0 >= 0
             && self.producer.epoch.0 >= 0
             && self.timeout_ms > 0;
         is_valid.then_some(()).ok_or(TxnError::InvalidRequest)
     }
 
     fn handle(self, decider: &mut TxnDecider<'_>) -> Self::Response {
-        let Self { transactional_id, producer, timeout_ms, state } = self;
-        if decider.state.get_live(&transactional_id).is_some_and(|txn| !txn.is_newly_adopted()) {
+        let Self { transactional_id, producer, timeout_ms, state, replaces_before_ms } = self;
+        let is_in_use = |txn: &TxnMetadata| {
+            !txn.is_newly_adopted()
+                && (!is_finished(txn.state) || txn.last_update_ms >= replaces_before_ms)
+        };
+        if decider.state.get_live(&transactional_id).is_some_and(|txn| is_in_use(&txn)) {
             return Err(TxnError::InvalidProducerIdMapping);
         }
         let last_update_ms = decider.cx.now_ms;

@@ -79,12 +79,14 @@ messages! {
         failure: text, "0+", null "0+" = None;
     }
 
+    /// It replaces the state of an id that was last changed before `replaces_before_ms`.
     struct AdoptedTransaction {
         transactional_id: text, "0+";
         producer_id: int64, "0+";
         producer_epoch: int16, "0+";
         timeout_ms: int32, "0+";
         state: int8, "0+";
+        replaces_before_ms: int64, "0+", tag 0 = -1;
     }
 
     /// There is one result for each topic, append or transaction of the request. The other fields

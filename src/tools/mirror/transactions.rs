@@ -5,7 +5,7 @@ use kafka_protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequ
 
 use super::link::{Link, about};
 use super::some_of;
-use super::target::{self, Copies, partitions_of};
+use super::target::{self, Copies, is_closed, partitions_of};
 use crate::Exception;
 use crate::admin::{Admin, AttemptError, RequestTarget, str_bytes};
 use crate::transactions::calls;
@@ -93,7 +93,13 @@ pub fn list_open(states: &[TransactionState], copies: &Copies) -> Vec<String> {
 
 /// Returns how many ids the target has taken over.
 pub fn adopt(link: &mut Link, states: &[TransactionState]) -> Result<usize, Exception> {
-    let finished = Vec::from_iter(states.iter().filter_map(to_adoption));
+    let copies = target::overview(&mut link.target)?.topics;
+    let has_moved =
+        copies.iter().any(|it| it.source_cluster_id == link.source_id && !is_closed(it));
+    // An application that has moved with an earlier wave has used its id last on the target.
+    let limit =
+        |txn: &TransactionState| if has_moved { txn.transaction_start_time_ms } else { i64::MAX };
+    let finished = Vec::from_iter(states.iter().filter_map(|it| to_adoption(it, limit(it))));
     let ongoing =
         states.iter().filter(|it| it.transaction_state.as_str() == TxnState::Ongoing.name());
     let ongoing = some_of(ongoing.map(|it| quoted(&it.transactional_id)));
@@ -111,7 +117,7 @@ pub fn adopt(link: &mut Link, states: &[TransactionState]) -> Result<usize, Exce
     }
     if !used_ids.is_empty() {
         link.notices.warn_once(format!(
-            "These transactional ids have been used on the target, and keep their state there: {}.",
+            "These transactional ids are in use on the target, or were used there last, and keep their state there: {}.",
             some_of(&used_ids)
         ));
     }
@@ -119,7 +125,7 @@ pub fn adopt(link: &mut Link, states: &[TransactionState]) -> Result<usize, Exce
 }
 
 /// A transaction that is being completed has its outcome.
-fn to_adoption(txn: &TransactionState) -> Option<AdoptedTransaction> {
+fn to_adoption(txn: &TransactionState, replaces_before_ms: i64) -> Option<AdoptedTransaction> {
     let state = TxnState::ALL.into_iter().find(|it| it.name() == txn.transaction_state.as_str())?;
     (state != TxnState::Ongoing && txn.producer_epoch >= 0).then(|| AdoptedTransaction {
         transactional_id: txn.transactional_id.as_str().into(),
@@ -127,6 +133,7 @@ fn to_adoption(txn: &TransactionState) -> Option<AdoptedTransaction> {
         producer_epoch: txn.producer_epoch,
         timeout_ms: txn.transaction_timeout_ms,
         state: state.prepared_result().map_or(state, TxnState::for_complete) as i8,
+        replaces_before_ms,
     })
 }
 

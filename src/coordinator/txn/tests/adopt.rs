@@ -4,7 +4,13 @@ use super::*;
 
 fn adoption(epoch: i16, state: TxnState) -> AdoptTxnParams {
     let producer = id_and_epoch(7, epoch);
-    AdoptTxnParams { transactional_id: ID.into(), producer, timeout_ms: 60_000, state }
+    AdoptTxnParams {
+        transactional_id: ID.into(),
+        producer,
+        timeout_ms: 60_000,
+        state,
+        replaces_before_ms: -1,
+    }
 }
 
 #[test]
@@ -35,6 +41,20 @@ fn an_id_that_has_been_used_here_stays_as_it_is() {
             assert_eq!(response, Err(InvalidProducerIdMapping), "{version} {:?}", fixture.state());
         }
     }
+}
+
+#[test]
+fn a_rehearsal_is_given_up_unless_its_transaction_is_open() {
+    let replacement =
+        || AdoptTxnParams { replaces_before_ms: i64::MAX, ..adoption(4, CompleteCommit) };
+    let mut fixture = TxnFixture::new(1);
+    let rehearsed = fixture.init().unwrap();
+    fixture.add(rehearsed, 1, 0).unwrap();
+    assert_eq!(fixture.submit(replacement()), Err(InvalidProducerIdMapping));
+    fixture.end(rehearsed, 1, true).unwrap();
+    fixture.write_markers();
+    fixture.submit(replacement()).unwrap();
+    fixture.end(id_and_epoch(7, 4), 1, true).unwrap();
 }
 
 #[test]
