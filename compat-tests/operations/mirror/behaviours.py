@@ -211,20 +211,21 @@ def overrides_and_the_defaults_for_retention_are_kept_equal(source, target, link
 
 
 @between()
-def offsets_keep_their_metadata_are_clamped_and_are_never_lowered(source, target, link):
+def offsets_keep_their_metadata_are_clamped_and_fall_with_the_sources(source, target, link):
     expect(source.delete_before("a", 1), 0)
     for group, offset in {"exact": 2, "early": 0, "late": 9, "moved": 1}.items():
         source.commit(group, offset)
     with link.start("--follow"):
         eventually(lambda: expect(target.commits("moved"), [(1, 0, "moved")]), pause_seconds=0.2)
     target.commit("moved", 3)
+    expect_words(link.refusal("--verify"), "moved", "has the offset 1 in a-0 at the source, and 3 on the target")
     source.commit("busy", 2)
     with closing(Consumer({"bootstrap.servers": link.target, "group.id": "busy", "enable.auto.commit": False})) as member:
         member.subscribe(["a"])
         eventually(lambda: member.poll(0.1) or expect(len(member.assignment()), 1))
-        expect_words(link.run("--cut-over"), "early", "late", "moved", "where it has members")
+        expect_words(link.run("--cut-over"), "early", "late", "where it has members")
     found = [commit for group in ("exact", "early", "late", "moved", "busy") for commit in target.commits(group)]
-    expect(found, [(2, 0, "exact"), (1, -1, "early"), (3, -1, "late"), (3, 0, "moved")])
+    expect(found, [(2, 0, "exact"), (1, -1, "early"), (3, -1, "late"), (1, 0, "moved")])
 
 
 @between()

@@ -111,7 +111,10 @@ def the_way_back_notices_a_producer_on_an_idle_partition(source, target, link):
     with Link(link.target, link.source).start("--back") as run:
         run.wait_for("lag 0")
         source.seed("a", "3")
-        expect_words(run.finish(1), "a-0", "records that Ottla lacks")
+        run.wait_for("a-0 FAILED", "records that Ottla lacks")
+        target.seed("b", "3")
+        eventually(lambda: expect(source.values("b").get(3), "3"))
+        run.wait_for("lag unknown", "1 FAILED")
 
 
 @between()

@@ -8,6 +8,7 @@ import behaviours
 import details
 import mishaps
 import network
+import surroundings
 import verdicts
 from link import read_committed
 from proof import check_records, move
@@ -18,6 +19,7 @@ TESTS = {
     **{f"more/{test.__name__}": test for test in mishaps.ON_THREE_NODES},
     **{f"more/{name}": test for name, test in details.TESTS.items()},
     **behaviours.TESTS,
+    **surroundings.TESTS,
 }
 SELF_CHECKS = {}
 

@@ -30,6 +30,8 @@ use crate::{Exception, java};
 
 /// The limit is low enough to reject a TLS alert or an HTTP response misread as a frame length.
 pub const RESPONSE_BYTES_MAX: usize = 256 << 20;
+/// The sockets must hold these bytes of requests, because a node reads none while its response is unread.
+const PIPELINE_BYTES: usize = 32 << 10;
 /// How often a wait for a slow response asks whether to go on.
 const PATIENCE_TICK: Duration = Duration::from_millis(25);
 
@@ -231,6 +233,35 @@ impl NodeConnection {
         version: i16,
         keeps_waiting: Option<&dyn Fn() -> bool>,
     ) -> Result<Bytes, AttemptError> {
+        self.write_frame(self.encode(request, version)?, R::KEY, version)?;
+        self.read_body(R::Response::header_version(version), keeps_waiting)
+    }
+
+    /// Like [`Self::send`] for each of `requests`, but many of them share a round trip.
+    pub fn send_all<R: Request>(
+        &mut self,
+        requests: impl Iterator<Item = R>,
+        max_version: i16,
+    ) -> Result<Vec<R::Response>, AttemptError> {
+        let version = self.version::<R>()?.min(max_version);
+        let (mut requests, mut responses) = (requests.peekable(), Vec::new());
+        while requests.peek().is_some() {
+            let mut size_bytes = 0;
+            while let Some(request) = requests.next_if(|_| size_bytes < PIPELINE_BYTES) {
+                let frame = self.encode(&request, version)?;
+                size_bytes += frame.len();
+                self.write_frame(frame, R::KEY, version)?;
+            }
+            while !self.in_flight.is_empty() {
+                let body = self.read_body(R::Response::header_version(version), None)?;
+                responses.push(self.decode::<R>(body, version)?);
+            }
+        }
+        Ok(responses)
+    }
+
+    /// The frame of the next request.
+    fn encode<R: Request>(&self, request: &R, version: i16) -> Result<BytesMut, Exception> {
         let header = RequestHeader::default()
             .with_request_api_key(R::KEY)
             .with_request_api_version(version)
@@ -241,8 +272,7 @@ impl NodeConnection {
             .encode(&mut frame, R::header_version(version))
             .and_then(|()| request.encode(&mut frame, version))
             .map_err(|error| encode_error(R::KEY, version, &error))?;
-        self.write_frame(frame, R::KEY, version)?;
-        self.read_body(R::Response::header_version(version), keeps_waiting)
+        Ok(frame)
     }
 
     fn read_body(

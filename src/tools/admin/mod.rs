@@ -32,7 +32,7 @@ use ottla_protocol::peer::PeerRequest;
 use ottla_protocol::schema::HasMessageSchema;
 
 pub use bootstrap::{Bootstrap, address, await_resolution};
-pub use commits::{Commit, Commits, Position, Positions};
+pub use commits::{Commit, Commits, GroupResults, Position, Positions};
 pub use configs::{ConfigEntry, config_target, delete_config, set_config};
 use connection::api_name;
 pub use connection::{NodeConnection, RESPONSE_BYTES_MAX};

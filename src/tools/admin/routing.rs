@@ -96,19 +96,47 @@ impl Admin {
     }
 
     fn find_coordinator(&mut self, key_type: i8, key: &str) -> Result<Node, AttemptError> {
-        let cache_key = (key_type, key.to_owned());
-        if let Some(node) = self.coordinators.get(&cache_key) {
+        if let Some(node) = self.coordinators.get(&(key_type, key.to_owned())) {
             return Ok(node.clone());
         }
-        let request =
-            FindCoordinatorRequest::default().with_key_type(key_type).with_key(str_bytes(key));
+        self.find_coordinators(key_type, &[key])?.pop().expect("a result for each key")
+    }
+
+    /// Looks up the coordinators that are not known yet, and returns an error for each that stays so.
+    pub(super) fn learn_group_coordinators<'a>(
+        &mut self,
+        groups: &[&'a str],
+    ) -> Result<Vec<(&'a str, AttemptError)>, AttemptError> {
+        let mut unknown = groups.to_vec();
+        unknown.retain(|it| !self.coordinators.contains_key(&(GROUP_KEY, (*it).to_owned())));
+        let results = self.find_coordinators(GROUP_KEY, &unknown)?;
+        Ok(unknown
+            .into_iter()
+            .zip(results)
+            .filter_map(|(it, node)| Some((it, node.err()?)))
+            .collect())
+    }
+
+    pub(super) fn known_group_coordinator(&self, group: &str) -> Option<i32> {
+        self.coordinators.get(&(GROUP_KEY, group.to_owned())).map(|node| node.id)
+    }
+
+    fn find_coordinators(
+        &mut self,
+        key_type: i8,
+        keys: &[&str],
+    ) -> Result<Vec<Result<Node, AttemptError>>, AttemptError> {
+        let request = FindCoordinatorRequest::default().with_key_type(key_type);
+        let requests = keys.iter().map(|key| request.clone().with_key(str_bytes(key)));
         // Later versions only add batches of keys.
-        let response = self.on_node(RequestTarget::Any, |it| it.send(&request, 3))?;
-        check_attempt(response.error_code, response.error_message.as_deref())?;
-        let host = response.host.to_string();
-        let node = Node { id: response.node_id.0, host, port: response.port, rack: None };
-        self.coordinators.insert(cache_key, node.clone());
-        Ok(node)
+        let responses = self.on_node(RequestTarget::Any, |it| it.send_all(requests, 3))?;
+        Ok(Vec::from_iter(keys.iter().zip(responses).map(|(key, response)| {
+            check_attempt(response.error_code, response.error_message.as_deref())?;
+            let host = response.host.to_string();
+            let node = Node { id: response.node_id.0, host, port: response.port, rack: None };
+            self.coordinators.insert((key_type, (*key).to_owned()), node.clone());
+            Ok(node)
+        })))
     }
 
     pub fn cached_cluster(&mut self) -> Result<Cluster, AttemptError> {

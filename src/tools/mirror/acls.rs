@@ -14,15 +14,21 @@ use ottla_protocol::error::ErrorCode;
 use ottla_security::acl::{Permission, ResourceType};
 
 pub fn ensure_source_has_none(link: &mut Link) -> ToolResult {
-    let fact = match calls::describe(&mut link.source, None) {
+    let fact = match describe_if_enabled(&mut link.source) {
         Ok(acls) if acls.is_empty() => return Ok(()),
-        Err(cause) if cause.is(ErrorCode::SecurityDisabled) => return Ok(()),
         Ok(_) => "The source has ACLs",
         Err(_) => "The source does not say whether it has ACLs",
     };
     Err(ToolError::message(format!(
         "{fact}, so the copy might be readable by more users. Add --acls to copy them, or --no-acls to go without."
     )))
+}
+
+fn describe_if_enabled(admin: &mut Admin) -> Result<AclsByResource, Exception> {
+    match calls::describe(admin, None) {
+        Err(cause) if cause.is(ErrorCode::SecurityDisabled) => Ok(AclsByResource::default()),
+        result => result,
+    }
 }
 
 fn is_copied(resource: &ResourceFilter) -> bool {
@@ -40,6 +46,25 @@ fn surplus(one: &AclsByResource, other: &AclsByResource, permission: Permission)
         is_copied(resource) && !entries.is_empty()
     });
     surplus
+}
+
+/// How many ACLs the source has that `--acls` copies, and a line for each that only one side has.
+pub fn compare(link: &mut Link) -> Result<(usize, Vec<String>), Exception> {
+    let theirs = describe_if_enabled(&mut link.source).map_err(about("At the source"))?;
+    let ours = describe_if_enabled(&mut link.target).map_err(about("On the target"))?;
+    let mut lines = Vec::new();
+    for permission in [Permission::Deny, Permission::Allow] {
+        let mut own = surplus(&ours, &theirs, permission);
+        own.values_mut().for_each(|entries| entries.retain(|it| *it.principal != *link.principal));
+        for (side, acls) in [("source", surplus(&theirs, &ours, permission)), ("target", own)] {
+            for (resource, entries) in &acls {
+                lines.extend(
+                    entries.iter().map(|it| format!("Only the {side} has, on {resource}: {it}")),
+                );
+            }
+        }
+    }
+    Ok((theirs.iter().filter(|it| is_copied(it.0)).map(|it| it.1.len()).sum(), lines))
 }
 
 /// Denials come first and go last, so that no step allows what both sides deny.
@@ -69,7 +94,8 @@ pub fn copy(link: &mut Link) -> Result<(), Exception> {
 
 type Listing = Result<BTreeSet<String>, Exception>;
 
-pub fn list_what_stays(link: &mut Link) {
+pub fn list_what_stays(link: &mut Link) -> Vec<String> {
+    let mut lines = Vec::new();
     let kinds = [
         ("SCRAM users", scram_users as fn(&mut Admin) -> Listing),
         ("quotas", quotas),
@@ -78,13 +104,14 @@ pub fn list_what_stays(link: &mut Link) {
     for (kind, list) in kinds {
         match list(&mut link.source).and_then(|theirs| Ok(&theirs - &list(&mut link.target)?)) {
             Ok(missing) if missing.is_empty() => {}
-            Ok(missing) => print_warning(format!(
+            Ok(missing) => lines.push(format!(
                 "The target lacks these {kind}, which are not copied:\n  {}",
                 java::join(&missing, "\n  ")
             )),
-            Err(cause) => print_warning(format!("Cannot compare the {kind}: {}", cause.message)),
+            Err(cause) => lines.push(format!("Cannot compare the {kind}: {}", cause.message)),
         }
     }
+    lines
 }
 
 fn scram_users(admin: &mut Admin) -> Listing {
@@ -115,7 +142,7 @@ fn quotas(admin: &mut Admin) -> Listing {
 }
 
 fn other_acls(admin: &mut Admin) -> Listing {
-    let acls = calls::describe(admin, None)?;
+    let acls = describe_if_enabled(admin)?;
     let others = acls.iter().filter(|(resource, _)| !is_copied(resource));
     Ok(others
         .flat_map(|(resource, entries)| entries.iter().map(move |it| format!("{resource}: {it}")))

@@ -2,16 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 
 use super::link::Link;
 use super::progress::print_warning;
-use super::reader::{Isolation, LogReader, Side};
+use super::reader::{Isolation, LAST_FETCH_BY_NAME, LogReader, Side};
 use super::target::{self, Copies, is_closed, partitions_of};
 use super::{acls, ensure_none, some_of};
-use crate::admin::Topics;
+use crate::admin::{RequestTarget, Topics};
 use crate::options::Options;
-use crate::{Output, ToolResult};
+use crate::{Output, ToolResult, ensure};
 use ottla_base::common::{IntoBTree, TopicPartition};
 use ottla_metadata::SCHEMAS_TOPIC;
 use ottla_protocol::error::ErrorCode;
@@ -37,6 +38,7 @@ impl Mode {
 
 /// Fails without a change, or closes the topics that `--truncate` takes back.
 pub fn admit(link: &mut Link, mode: Mode, options: &Options, out: &mut Output) -> ToolResult {
+    check_source_version(link)?;
     // In this order, a topic that another tool has just declared does not look open.
     let existing = link.target.list_topics()?;
     let overview = target::overview(&mut link.target)?;
@@ -65,9 +67,11 @@ pub fn admit(link: &mut Link, mode: Mode, options: &Options, out: &mut Output) -
         );
     }
     // An earlier wave may have opened some of the topics.
-    let has_closed = copies.values().any(|it| is_closed(it) && topics.contains_key(&*it.name));
+    let has_closed = copies.values().any(|it| {
+        is_closed(it) && it.source_cluster_id == link.source_id && topics.contains_key(&*it.name)
+    });
     let skips_moved = mode == Mode::CutOver || (mode == Mode::Follow && has_closed);
-    let mut open_topics = Topics::new();
+    let (mut open_topics, mut conflicts) = (Topics::new(), Vec::new());
     for (name, topic) in &topics {
         let Some(ours) = existing.get(name) else { continue };
         let copy = copies.get(&**name);
@@ -77,21 +81,36 @@ pub fn admit(link: &mut Link, mode: Mode, options: &Options, out: &mut Output) -
         } else if skips_moved && copy.is_some_and(|it| is_moved(link, topic, it)) {
             continue;
         } else if let Some(conflict) = find_conflict(link, mode, topic, ours, copy) {
-            problems.push(format!("{name}: {conflict}"));
+            conflicts.push(format!("{name}: {conflict}"));
         }
     }
+    // A service that restarts must go on with the topics that it has.
+    if mode == Mode::Follow && has_closed && open_topics.is_empty() {
+        conflicts.drain(..).for_each(print_warning);
+    }
+    problems.extend(conflicts);
     ensure_none(&problems, "Nothing was changed.")?;
     let adds_topics = mode != Mode::CutOver || topics.keys().any(|it| !existing.contains_key(it));
     if options.has("acls") {
         acls::copy(link)?;
-        acls::list_what_stays(link);
+        acls::list_what_stays(link).into_iter().for_each(print_warning);
     } else if adds_topics && !overview.is_test && !options.has("no-acls") {
         acls::ensure_source_has_none(link)?;
     }
     close(link, &open_topics, &copies, out)
 }
 
-fn is_moved(link: &Link, theirs: &MetadataResponseTopic, copy: &MirroredTopic) -> bool {
+/// Earlier versions of Fetch do not tell where two logs diverge.
+pub fn check_source_version(link: &mut Link) -> ToolResult {
+    let version = link.source.version::<FetchRequest>(RequestTarget::Any)?;
+    let message = format!(
+        "The source is too old: it has Fetch only up to version {version}, and the mirror needs \
+         {LAST_FETCH_BY_NAME}, as of Kafka 2.8. Nothing was changed."
+    );
+    ensure(version >= LAST_FETCH_BY_NAME, message)
+}
+
+pub fn is_moved(link: &Link, theirs: &MetadataResponseTopic, copy: &MirroredTopic) -> bool {
     let is_same = copy.topic_id == theirs.topic_id || theirs.topic_id.is_nil();
     is_same && copy.source_cluster_id == link.source_id && !copy.is_sample && !is_closed(copy)
 }
@@ -115,7 +134,7 @@ fn has_readable_schemas(link: &mut Link) -> ToolResult<bool> {
     Ok(!result.is_err_and(|it| it.is(ErrorCode::TopicAuthorizationFailed)))
 }
 
-fn find_conflict(
+pub fn find_conflict(
     link: &Link,
     mode: Mode,
     theirs: &MetadataResponseTopic,
@@ -135,14 +154,14 @@ fn find_conflict(
         Some(_) => "It is a mirror that --follow has made. Open it with --cut-over or --fail-over.",
         None if is_from_source && is_same && mode == Mode::Follow => {
             "It is open for writing on the target, after a move from this source. Leave it out with \
-             --topics. --truncate would set aside all that was written to it since."
+             --exclude. --truncate would set aside all that was written to it since."
         }
         None if is_same && !mode.is_sample() => {
-            "It is open for writing on the target. Leave it out with --topics. Or use --follow \
+            "It is open for writing on the target. Leave it out with --exclude. Or use --follow \
              --truncate, which closes it and sets aside the records that the source lacks."
         }
         None => {
-            "The target already has a topic of this name. Delete it there, or leave it out with --topics."
+            "The target already has a topic of this name. Delete it there, or leave it out with --exclude."
         }
     };
     Some(conflict.to_owned())

@@ -2,9 +2,10 @@
 //!
 //! Kafka assigns offsets itself. So committed records are produced as plain ones, and every other
 //! offset is filled with an abort marker of a producer that never wrote. A write cannot be taken
-//! back, so each is checked, and the first surprise ends the tool.
+//! back, so each is checked, and a partition's first surprise ends its copy.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -13,15 +14,20 @@ use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 
 use super::copier::{COMPARISON_INTERVAL, next_round};
-use super::groups::{self, Bounds};
-use super::link::{Link, Offsets, about, is_transient, list_log_ends, list_offsets};
-use super::progress::{ProgressLine, Status, print_warning};
-use super::reader::{LogReader, Side, bytes_of, differing_records};
+use super::groups::{Bounds, Precedence, Survey};
+use super::link::{Link, Offsets, is_transient};
+use super::progress::{ProgressLine, Status, erase_status, print_warning};
+use super::reader::{
+    FETCH_BYTES, LogReader, PREFETCH_BYTES, Prefetched, Side, bytes_of, differing_records, prefetch,
+};
 use super::settings::{self, Retention, SettingsResult};
 use super::target::{self, is_closed, partitions_of};
-use super::writer::{LogWriter, surprise};
-use super::{ensure_none, now_ms, some_of};
-use crate::admin::{EARLIEST, LATEST, RequestTarget, Topics, partitions_in, topic_name};
+use super::writer::{self, WritePlan, WritePlans, surprise};
+use super::{ensure_none, group_settings, now_ms, some_of};
+use crate::admin::{
+    Admin, EARLIEST, LATEST, OffsetResults, RequestTarget, Topics, partition_of, partitions_in,
+    topic_name,
+};
 use crate::{Exception, Output, ToolResult};
 use ottla_base::common::{IntoBTree, Offset, TopicName, TopicPartition};
 use ottla_protocol::batch::{BatchHeader, Compression, batches};
@@ -32,6 +38,7 @@ const IDLE_PAUSE: Duration = Duration::from_millis(100);
 const ERROR_PAUSE: Duration = Duration::from_secs(2);
 /// How many offsets before Kafka's end have to be equal on both sides.
 const TAIL_OFFSETS: Offset = 1_000;
+const TAILS_PER_REQUEST: usize = (PREFETCH_BYTES / FETCH_BYTES) as usize;
 
 struct WayBack {
     link: Link,
@@ -43,6 +50,10 @@ struct WayBack {
     ends: Offsets,
     /// When Ottla last had no record that Kafka now lacks.
     synced_ms: BTreeMap<TopicPartition, i64>,
+    /// Why a partition is not copied until the tool is started again.
+    failures: BTreeMap<TopicPartition, String>,
+    /// When a partition may be checked again.
+    pauses: BTreeMap<TopicPartition, Instant>,
     next_comparison: Instant,
     copied_bytes: u64,
 }
@@ -57,61 +68,88 @@ pub fn run(mut link: Link, out: &mut Output) -> ToolResult {
         settings: BTreeMap::new(),
         ends: Offsets::new(),
         synced_ms: BTreeMap::new(),
+        failures: BTreeMap::new(),
+        pauses: BTreeMap::new(),
         next_comparison: Instant::now(),
         copied_bytes: 0,
     };
-    let mut line = ProgressLine::new();
-    loop {
-        let has_status = line.is_due();
-        // A lag of 0 is shown only when the groups have followed.
-        let result = way
-            .copy_records()
-            .and_then(|it| if has_status { way.copy_groups().map(|()| it) } else { Ok(it) });
-        match result {
-            Ok(status) if has_status => line.print(status, out)?,
+    let (mut line, mut next_groups) = (ProgressLine::new(), Instant::now());
+    while !way.has_only_failures() {
+        let now = Instant::now();
+        match way.copy_records() {
+            // A lag of 0 is shown only when the groups have followed.
+            Ok(mut status) if line.is_due() && next_groups <= now => {
+                let start = Instant::now();
+                if let Err(cause) = way.copy_groups() {
+                    way.link.notices.warn_once(cause.message);
+                    status.has_stale_groups = true;
+                }
+                next_groups = next_round(start, COMPARISON_INTERVAL / 10);
+                line.print(status, out)?;
+            }
             Ok(_) => {}
-            // The latter means that retention has just moved a start.
-            Err(cause) if is_transient(&cause) || cause.is(ErrorCode::OffsetOutOfRange) => {
+            Err(cause) if is_transient(&cause) => {
                 way.link.notices.warn_once(cause.message);
-                way.ends.clear();
-                way.next_comparison = Instant::now();
                 sleep(ERROR_PAUSE);
             }
             Err(cause) => return ensure_none(&[cause.message], "The way back has stopped."),
         }
     }
+    erase_status(out)?;
+    ensure_none(&[some_of(way.failures.keys()) + ": FAILED."], "The way back has stopped.")
 }
 
+/// The checks of Kafka's logs.
 impl WayBack {
+    /// If none of Kafka's logs fits, it may be the wrong cluster, on which nothing must be created.
+    fn has_only_failures(&self) -> bool {
+        !self.failures.is_empty() && self.ends.is_empty() && self.pauses.is_empty()
+    }
+
+    fn note_trouble(&mut self, name: TopicPartition, cause: Exception) {
+        self.ends.remove(&name);
+        // The latter means that retention has just moved a start.
+        if is_transient(&cause) || cause.is(ErrorCode::OffsetOutOfRange) {
+            self.link.notices.warn_once(format!("{}: {}", name.topic, cause.message));
+            let end = Instant::now() + ERROR_PAUSE;
+            self.next_comparison = self.next_comparison.min(end + IDLE_PAUSE);
+            self.pauses.insert(name, end);
+        } else {
+            print_warning(format!("{name} FAILED: {}", cause.message));
+            self.failures.insert(name, cause.message);
+        }
+    }
+
+    /// Removes the partitions without an answer from `names`.
+    fn ask(
+        &mut self,
+        names: &mut Vec<TopicPartition>,
+        list: impl FnOnce(&mut Link, &[TopicPartition]) -> OffsetResults,
+    ) -> Offsets {
+        let mut offsets = Offsets::new();
+        if names.is_empty() {
+            return offsets;
+        }
+        for (name, result) in list(&mut self.link, names) {
+            match result {
+                Ok(offset) => _ = offsets.insert(name, offset),
+                Err(cause) => self.note_trouble(name, cause),
+            }
+        }
+        names.retain(|name| offsets.contains_key(name));
+        offsets
+    }
+
     /// Nothing is changed on Kafka before the logs that it has are checked.
     fn compare(&mut self) -> Result<(), Exception> {
-        let link = &mut self.link;
-        link.forget_outages();
-        let copies = target::list(&mut link.source, &link.selection)?;
-        let closed = some_of(copies.values().filter(|it| is_closed(it)).map(|it| &it.name));
-        if !closed.is_empty() {
-            return Err(surprise(format!(
-                "{closed}: They are closed mirrors. Open them, or leave them out with --topics."
-            )));
+        self.link.forget_outages();
+        self.list_topics()?;
+        self.check_logs()?;
+        if self.has_only_failures() {
+            return Ok(());
         }
-        for (name, row) in partitions_of(&copies) {
-            self.synced_ms.entry(name).or_insert(row.synced_ms);
-        }
-        let topics = link.source_topics()?;
-        if let Some((name, _)) = topics.iter().find(|(name, it)| {
-            self.topics.get(*name).is_some_and(|old| old.topic_id != it.topic_id)
-        }) {
-            return Err(surprise(format!("{name}: The topic was deleted and recreated on Ottla.")));
-        }
-        self.ends.retain(|name, _| topics.contains_key(&*name.topic));
-        // A log that something else has written to is checked like a new one.
-        let names = Vec::from_iter(self.ends.keys().cloned());
-        let kafka_ends = list_log_ends(&mut link.target, &names)?;
-        self.ends.retain(|name, end| kafka_ends[name] == *end);
-        self.topics = topics;
-        self.check_new_partitions()?;
-        if self.create_missing()? {
-            self.check_new_partitions()?;
+        if self.create_missing() {
+            self.check_logs()?;
         }
         let names = BTreeSet::from_iter(self.ends.keys().map(|it| &*it.topic));
         self.settings =
@@ -119,81 +157,136 @@ impl WayBack {
         Ok(())
     }
 
-    /// Returns whether anything was missing.
-    fn create_missing(&mut self) -> Result<bool, Exception> {
-        let (kafka, mut has_created) = (&mut self.link.target, false);
-        for (name, topic) in &self.topics {
-            let count = topic.partitions.len() as i32;
-            let result = match self.kafka_topics.get(name) {
-                Some(existing) if existing.partitions.len() >= topic.partitions.len() => continue,
-                Some(_) => {
-                    let topic = CreatePartitionsTopic::default()
-                        .with_name(topic_name(name))
-                        .with_count(count)
-                        .with_assignments(None);
-                    let request = CreatePartitionsRequest::default()
-                        .with_topics(vec![topic])
-                        .with_timeout_ms(kafka.timeout_ms());
-                    kafka.change(RequestTarget::Controller, &request, |response| {
-                        response
-                            .results
-                            .into_iter()
-                            .map(|it| (it.error_code, it.error_message))
-                            .collect()
-                    })
-                }
-                None => kafka.create_topic(
-                    CreatableTopic::default()
-                        .with_name(topic_name(name))
-                        .with_num_partitions(count)
-                        .with_replication_factor(-1),
-                ),
-            };
-            result.map_err(about(name))?;
-            has_created = true;
+    fn list_topics(&mut self) -> Result<(), Exception> {
+        let copies = target::list(&mut self.link.source, &self.link.selection)?;
+        let mut topics = self.link.source_topics()?;
+        topics.retain(|name, _| !copies.get(&**name).is_some_and(is_closed));
+        let closed = some_of(copies.values().filter(|it| is_closed(it)).map(|it| &it.name));
+        if !closed.is_empty() {
+            let text = format!("{closed}: They are closed mirrors, which do not go back.");
+            if topics.is_empty() {
+                return Err(surprise(text));
+            }
+            self.link.notices.warn_once(text);
         }
-        Ok(has_created)
+        for (name, row) in partitions_of(&copies).filter(|it| !it.1.is_closed) {
+            self.synced_ms.entry(name).or_insert(row.synced_ms);
+        }
+        let old = std::mem::replace(&mut self.topics, topics);
+        self.ends.retain(|name, _| self.topics.contains_key(&*name.topic));
+        for (name, _) in partitions_in(&old) {
+            let now = self.topics.get(&*name.topic);
+            if now.is_some_and(|it| it.topic_id != old[&*name.topic].topic_id) {
+                let text = "The topic was deleted and recreated on Ottla.";
+                self.note_trouble(name, surprise(text.to_owned()));
+            }
+        }
+        Ok(())
     }
 
-    fn check_new_partitions(&mut self) -> Result<(), Exception> {
+    /// Returns whether anything was created.
+    fn create_missing(&mut self) -> bool {
+        let mut has_created = false;
+        for (name, topic) in &self.topics {
+            let existing = self.kafka_topics.get(name).map(|it| it.partitions.len());
+            let has_failed = self.failures.contains_key(&TopicPartition::new(&**name, 0));
+            if existing >= Some(topic.partitions.len()) || has_failed {
+                continue;
+            }
+            let (kafka, count) = (&mut self.link.target, topic.partitions.len() as i32);
+            let new = CreatableTopic::default().with_name(topic_name(name));
+            let result = match existing {
+                Some(_) => add_partitions(kafka, name, count),
+                None => {
+                    kafka.create_topic(new.with_num_partitions(count).with_replication_factor(-1))
+                }
+            };
+            match result {
+                Ok(()) => has_created = true,
+                Err(cause) => self.link.notices.warn_once(format!("{name}: {}", cause.message)),
+            }
+        }
+        has_created
+    }
+
+    fn check_logs(&mut self) -> Result<(), Exception> {
         self.kafka_topics = self.link.target.list_topics()?;
+        let now = Instant::now();
+        self.pauses.retain(|_, end| *end > now);
         let mut names = Vec::from_iter(partitions_in(&self.topics).map(|it| it.0));
         names.retain(|name| {
             let count = self.kafka_topics.get(&*name.topic).map_or(0, |it| it.partitions.len());
-            (name.partition as usize) < count && !self.ends.contains_key(name)
+            if name.partition as usize >= count {
+                self.ends.remove(name);
+                return false;
+            }
+            !self.failures.contains_key(name) && !self.pauses.contains_key(name)
         });
-        let kafka_starts = list_offsets(&mut self.link.target, &names, EARLIEST)?;
-        let starts = list_offsets(&mut self.link.source, &names, EARLIEST)?;
-        let ends = list_offsets(&mut self.link.source, &names, LATEST)?;
-        let committed_ends = list_offsets(&mut self.link.target, &names, LATEST)?;
-        for (name, end) in list_log_ends(&mut self.link.target, &names)? {
-            if end != committed_ends[&name] {
-                let message = format!("{name}: Waiting for Kafka to replicate its last records.");
-                return Err(Exception::from_code(ErrorCode::OffsetNotAvailable, Some(&message)));
-            }
-            if end > ends[&name] {
-                return Err(surprise(format!(
-                    "{name}: Kafka ends at offset {end}, and so has records that Ottla lacks."
-                )));
-            }
-            let start = kafka_starts[&name].max(starts[&name]).max(end - TAIL_OFFSETS);
-            if start < end {
-                self.compare_tail(&name, start..end).map_err(about(&name.to_string()))?;
-            }
-            self.ends.insert(name, end);
+        // A question for such a partition would hold up the others until its time is over.
+        let has_leaders = |name: &TopicPartition| {
+            [&self.topics, &self.kafka_topics].iter().all(|it| partition_of(it, name).is_ok())
+        };
+        for name in Vec::from_iter(names.extract_if(.., |name| !has_leaders(name))) {
+            self.note_trouble(name, Exception::from_code(ErrorCode::LeaderNotAvailable, None));
         }
+        let kafka_ends = self.ask(&mut names, |link, it| link.target.list_log_ends(it));
+        // A log that something else has written to is checked like a new one.
+        names.retain(|name| self.ends.get(name) != kafka_ends.get(name));
+        self.check_new_logs(names, &kafka_ends);
         Ok(())
+    }
+
+    fn check_new_logs(&mut self, mut names: Vec<TopicPartition>, kafka_ends: &Offsets) {
+        let names = &mut names;
+        let kafka_starts = self.ask(names, |link, it| link.target.list_offsets(it, EARLIEST));
+        let committed_ends = self.ask(names, |link, it| link.target.list_offsets(it, LATEST));
+        let starts = self.ask(names, |link, it| link.source.list_offsets(it, EARLIEST));
+        let ends = self.ask(names, |link, it| link.source.list_offsets(it, LATEST));
+        let mut tails = Vec::new();
+        for name in names.drain(..) {
+            let end = kafka_ends[&name];
+            let start = kafka_starts[&name].max(starts[&name]).max(end - TAIL_OFFSETS);
+            if end != committed_ends[&name] {
+                let text = "Waiting for Kafka to replicate its last records.";
+                self.note_trouble(
+                    name,
+                    Exception::from_code(ErrorCode::OffsetNotAvailable, Some(text)),
+                );
+            } else if end > ends[&name] {
+                let text =
+                    format!("Kafka ends at offset {end}, and so has records that Ottla lacks.");
+                self.note_trouble(name, surprise(text));
+            } else if start < end {
+                tails.push((name, start..end));
+            } else {
+                self.ends.insert(name, end);
+            }
+        }
+        for tails in tails.chunks(TAILS_PER_REQUEST) {
+            let starts = tails.iter().map(|(name, it)| (name.clone(), it.start)).into_btree_map();
+            let mut ours = prefetch(&mut self.link.source, &self.topics, &starts);
+            let mut theirs = prefetch(&mut self.link.target, &self.kafka_topics, &starts);
+            for (name, offsets) in tails.iter().cloned() {
+                let prefetched = [ours.remove(&name), theirs.remove(&name)];
+                match self.compare_tail(&name, offsets.clone(), prefetched) {
+                    Ok(()) => _ = self.ends.insert(name, offsets.end),
+                    Err(cause) => self.note_trouble(name, cause),
+                }
+            }
+        }
     }
 
     fn compare_tail(
         &mut self,
         name: &TopicPartition,
-        offsets: std::ops::Range<Offset>,
+        offsets: Range<Offset>,
+        [ours, theirs]: [Option<Prefetched>; 2],
     ) -> Result<(), Exception> {
         let Link { source, target, .. } = &mut self.link;
-        let mut ottla = LogReader::new(Side::Source, source, name.clone(), &self.topics);
-        let mut kafka = LogReader::new(Side::Target, target, name.clone(), &self.kafka_topics);
-        let mut digests = differing_records([&mut ottla, &mut kafka], offsets)?;
+        let ottla = LogReader::new(Side::Source, source, name.clone(), &self.topics);
+        let kafka = LogReader::new(Side::Target, target, name.clone(), &self.kafka_topics);
+        let readers = [&mut ottla.with_prefetched(ours), &mut kafka.with_prefetched(theirs)];
+        let mut digests = differing_records(readers, offsets)?;
         if !digests.is_empty()
             && settings::read(&mut self.link.source, &[&name.topic])?
                 .iter()
@@ -209,46 +302,82 @@ impl WayBack {
             ))),
         }
     }
+}
 
+/// The copying.
+impl WayBack {
     /// Gives each partition that is behind one turn.
     fn copy_records(&mut self) -> Result<Status, Exception> {
         let now = Instant::now();
         if self.next_comparison <= now {
-            self.compare()?;
-            self.next_comparison = next_round(now, COMPARISON_INTERVAL);
+            // A partition that is paused meanwhile brings the next comparison forward.
+            self.next_comparison = now + 10 * COMPARISON_INTERVAL;
+            let result = self.compare();
+            let next = if result.is_ok() { next_round(now, COMPARISON_INTERVAL) } else { now };
+            self.next_comparison = self.next_comparison.min(next);
+            result?;
         }
         let mut names = Vec::from_iter(self.ends.keys().cloned());
-        let ends = list_offsets(&mut self.link.source, &names, LATEST)?;
+        let ends = self.ask(&mut names, |link, it| link.source.list_offsets(it, LATEST));
         self.note_synced(&ends);
         names.retain(|name| self.ends[name] != ends[name]);
         let lag_of = |kafka_ends: &Offsets| {
-            names.iter().map(|it| (ends[it] - kafka_ends[it]).max(0)).sum::<i64>()
+            kafka_ends.iter().map(|(name, end)| (ends[name] - end).max(0)).sum::<i64>()
         };
         let earlier_lag = lag_of(&self.ends);
-        for (name, start) in list_offsets(&mut self.link.source, &names, EARLIEST)? {
-            if self.ends[&name] > ends[&name] {
-                return Err(surprise(format!(
-                    "{name}: Ottla's log was truncated to offset {}.",
-                    ends[&name]
-                )));
-            }
-            let end = self.copy_partition(&name, start).map_err(about(&name.to_string()))?;
-            self.ends.insert(name, end);
-        }
+        self.copy_partitions(names, &ends);
         self.note_synced(&ends);
         let lag = lag_of(&self.ends);
         if lag == earlier_lag {
             sleep(IDLE_PAUSE);
         }
         let partition_count = self.topics.values().map(|it| it.partitions.len()).sum();
-        let waiting_count = partition_count - self.ends.len();
+        let failed = self.failures.keys().filter(|it| self.topics.contains_key(&*it.topic));
+        let failed_count = failed.count();
         Ok(Status {
             partition_count,
-            waiting_count,
+            failed_count,
+            waiting_count: partition_count.saturating_sub(self.ends.len() + failed_count),
             lag,
             copied_bytes: self.copied_bytes,
             ..Status::default()
         })
+    }
+
+    fn copy_partitions(&mut self, mut names: Vec<TopicPartition>, ottla_ends: &Offsets) {
+        let mut offsets = self.ask(&mut names, |link, it| link.source.list_offsets(it, EARLIEST));
+        offsets.iter_mut().for_each(|(name, start)| *start = self.ends[name].max(*start));
+        let mut prefetched = prefetch(&mut self.link.source, &self.topics, &offsets);
+        let (mut plans, mut size_bytes) = (WritePlans::new(), 0);
+        for (name, offset) in offsets {
+            let earlier_bytes = self.copied_bytes;
+            let planned = match ottla_ends[&name] {
+                end if end < self.ends[&name] => {
+                    Err(surprise(format!("Ottla's log was truncated to offset {end}.")))
+                }
+                _ => self.plan_partition(&name, offset, prefetched.remove(&name)),
+            };
+            match planned {
+                Ok(plan) => _ = plans.insert(name, plan),
+                Err(cause) => self.note_trouble(name, cause),
+            }
+            size_bytes += self.copied_bytes - earlier_bytes;
+            if size_bytes > PREFETCH_BYTES as u64 {
+                self.write(std::mem::take(&mut plans));
+                size_bytes = 0;
+            }
+        }
+        self.write(plans);
+    }
+
+    fn write(&mut self, mut plans: WritePlans) {
+        writer::write(&mut self.link.target, &self.kafka_topics, &mut plans);
+        for (name, plan) in plans {
+            match plan.failure {
+                Some(cause) => self.note_trouble(name, cause),
+                None => _ = self.ends.insert(name, plan.end),
+            }
+        }
     }
 
     /// An empty log has no value that a missed tombstone would leave behind.
@@ -259,7 +388,7 @@ impl WayBack {
         self.synced_ms.extend(synced.map(|(name, _)| (name.clone(), now_ms)));
     }
 
-    /// Where compaction has removed a part of a batch, or whole ones that may have had tombstones.
+    /// Where compaction has removed records that may have been tombstones.
     fn find_thinning(
         &self,
         name: &TopicPartition,
@@ -267,14 +396,12 @@ impl WayBack {
         headers: &[BatchHeader],
     ) -> Option<Offset> {
         let behind_ms = now_ms() - self.synced_ms.get(name).unwrap_or(&0);
-        let retention_ms = self.settings.get(&name.topic).and_then(|it| it.tombstone_retention_ms);
-        let may_lack_tombstones =
-            retention_ms.is_some_and(|ms| behind_ms > ms) && self.ends[name] > 0;
+        let retention_ms = self.settings.get(&name.topic)?.tombstone_retention_ms?;
+        if behind_ms <= retention_ms || self.ends[name] == 0 {
+            return None;
+        }
         for header in headers {
-            let is_gone = header.base_offset > offset || header.records_count == 0;
-            if (is_gone && may_lack_tombstones)
-                || (1..=header.last_offset_delta).contains(&header.records_count)
-            {
+            if header.base_offset > offset || header.records_count <= header.last_offset_delta {
                 return Some(offset);
             }
             offset = header.next_offset();
@@ -282,52 +409,67 @@ impl WayBack {
         None
     }
 
-    /// Returns Kafka's new end.
-    fn copy_partition(
+    /// `offset` is Kafka's end, or else Ottla's start.
+    fn plan_partition(
         &mut self,
         name: &TopicPartition,
-        start: Offset,
-    ) -> Result<Offset, Exception> {
+        offset: Offset,
+        prefetched: Option<Prefetched>,
+    ) -> Result<WritePlan, Exception> {
         let end = self.ends[name];
-        if start > end {
+        if offset > end {
             print_warning(format!(
                 "{name}: Ottla has deleted the offsets {end} to {} before they were copied.",
-                start - 1
+                offset - 1
             ));
         }
-        let mut reader =
+        let reader =
             LogReader::new(Side::Source, &mut self.link.source, name.clone(), &self.topics);
-        let (delivery, data) = reader.fetch_committed(end.max(start))?;
+        let (delivery, data) = reader.with_prefetched(prefetched).fetch_committed(offset)?;
         let headers = Vec::from_iter(batches(&bytes_of(&data)).flatten().map(|it| it.0));
-        let thinned = self.find_thinning(name, end.max(start), &headers);
+        let thinned = self.find_thinning(name, offset, &headers);
+        if thinned == Some(offset) {
+            return Err(surprise(format!(
+                "Compaction has thinned the batch at offset {offset}, and Kafka has been behind for \
+                 longer than delete.retention.ms, so tombstones may be missing."
+            )));
+        }
         let limit = thinned.unwrap_or(delivery.end.offset);
         let mut codecs = headers.iter().filter_map(|it| it.compression().ok());
         let compression = codecs.find(|it| *it != Compression::None).unwrap_or(Compression::None);
         let batch_bytes_max = self.settings.get(&name.topic).and_then(|it| it.batch_bytes_max);
-        let mut writer = LogWriter::at(&mut self.link.target, name, &self.kafka_topics, end)?;
         let records = delivery.records().map(|it| Ok(it?.record));
-        writer.write(
-            records.take_while(|it| !it.as_ref().is_ok_and(|it| it.offset >= limit)),
-            compression,
-            batch_bytes_max,
-        )?;
-        writer.fill_until(limit)?;
+        let records = records.take_while(|it| !it.as_ref().is_ok_and(|it| it.offset >= limit));
+        let mut plan = WritePlan::new(end);
+        plan.add_records(records, compression, batch_bytes_max)?;
+        plan.fill_until(limit)?;
         self.copied_bytes += bytes_of(&data).len() as u64;
-        match thinned {
-            None => Ok(limit),
-            Some(_) => Err(surprise(format!(
-                "Compaction has thinned the batch at offset {limit}, so tombstones may be missing."
-            ))),
-        }
+        Ok(plan)
     }
 
     /// Kafka's epochs are not Ottla's, so commits go without them.
     fn copy_groups(&mut self) -> Result<(), Exception> {
-        let bounds = self
-            .ends
-            .iter()
-            .map(|(name, end)| (name.clone(), Bounds { offsets: 0..*end, epoch_max: -1 }));
-        groups::copy(&mut self.link.source, &mut self.link.target, &bounds.into_btree_map())
-            .map(drop)
+        let Link { source, target, notices, .. } = &mut self.link;
+        let bounds = |end: &Offset| Bounds { offsets: 0..*end, epoch_max: -1 };
+        let bounds = self.ends.iter().map(|(name, end)| (name.clone(), bounds(end)));
+        let mut survey = Survey::take(source, target, &|it| self.ends.contains_key(it))?;
+        survey.copy(target, &bounds.into_btree_map(), Precedence::Target);
+        group_settings::copy(source, target, &survey)?
+            .into_iter()
+            .for_each(|it| notices.warn_once(it));
+        survey.check()
     }
+}
+
+fn add_partitions(kafka: &mut Admin, name: &str, count: i32) -> Result<(), Exception> {
+    let topic = CreatePartitionsTopic::default()
+        .with_name(topic_name(name))
+        .with_count(count)
+        .with_assignments(None);
+    let request = CreatePartitionsRequest::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(kafka.timeout_ms());
+    kafka.change(RequestTarget::Controller, &request, |response| {
+        response.results.into_iter().map(|it| (it.error_code, it.error_message)).collect()
+    })
 }

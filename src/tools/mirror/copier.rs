@@ -44,6 +44,7 @@ pub struct Copier {
     pub link: Link,
     mode: Mode,
     copies_acls: bool,
+    pub copies_groups: bool,
     request_bytes_max: usize,
     traffic: Arc<Traffic>,
     /// The closed topics.
@@ -74,6 +75,7 @@ impl Copier {
             link,
             mode,
             copies_acls: options.has("acls"),
+            copies_groups: !options.has("no-groups"),
             traffic: Arc::new(Traffic::new(divergence, options.number("throttle")?)),
             copies: Copies::new(),
             partitions: BTreeMap::new(),

@@ -55,7 +55,10 @@ fn spawn_group_copier(link: &Link) -> Result<Receiver<PartitionsRequest>, Except
                 admin.forget_outages();
             }
             let next = match groups::follow(&mut source, &mut target, &copies) {
-                Ok(()) => next_round(start, COMPARISON_INTERVAL),
+                Ok(problems) => {
+                    problems.into_iter().for_each(|it| notices.warn_once(it));
+                    next_round(start, COMPARISON_INTERVAL)
+                }
                 Err(cause) => {
                     notices.warn_once(cause.message);
                     Instant::now() + COMPARISON_INTERVAL

@@ -8,7 +8,7 @@ use kafka_protocol::messages::ListGroupsRequest;
 
 use super::progress::print_warning;
 use super::{arguments, count_of};
-use crate::admin::{Admin, OffsetResults, Topics, check_topic_name};
+use crate::admin::{Admin, OffsetResults, Topics, check_topic_name, partition_of};
 use crate::options::Options;
 use crate::topic_filter::TopicFilter;
 use crate::{Exception, Output, ToolResult, ensure};
@@ -21,24 +21,36 @@ const NOTICES_MAX: usize = 100_000;
 
 pub struct Selection {
     filter: Option<TopicFilter>,
+    exclusion: Option<TopicFilter>,
     /// The alternatives of the expression, if it has nothing but names.
     names: Vec<String>,
     pub includes_schemas: bool,
 }
 
 impl Selection {
-    pub fn new(expression: Option<&str>) -> ToolResult<Self> {
-        let filter = expression.map(|it| TopicFilter::new(Some(it))).transpose()?;
+    pub fn new(options: &Options) -> ToolResult<Self> {
+        let filter_of = |name| {
+            let filter = options.value(name)?.map(|it| TopicFilter::new(Some(it))).transpose();
+            filter.map_err(|error| arguments::explain(name, error))
+        };
+        let (filter, exclusion) = (filter_of("topics")?, filter_of("exclude")?);
+        let is_excluded = |name: &str| exclusion.as_ref().is_some_and(|it| it.matches(name));
+        let expression = options.value("topics")?;
         let alternatives = expression.iter().flat_map(|it| it.split(['|', ',']));
         let mut names = Vec::from_iter(alternatives.map(|it| it.trim().replace("\\.", ".")));
         let has_groups = expression.is_some_and(|it| it.contains(['(', '[', '{']));
-        names.retain(|name| !has_groups && check_topic_name(name).is_ok());
+        names.retain(|name| !has_groups && check_topic_name(name).is_ok() && !is_excluded(name));
         let includes_schemas = filter.as_ref().is_none_or(|it| it.matches(SCHEMAS_TOPIC));
-        Ok(Self { filter, names, includes_schemas })
+        Ok(Self { filter, exclusion, names, includes_schemas })
+    }
+
+    pub fn excludes(&self, topic: &str) -> bool {
+        self.exclusion.as_ref().is_some_and(|it| it.matches(topic))
     }
 
     pub fn matches(&self, topic: &str) -> bool {
         match &self.filter {
+            _ if self.excludes(topic) => false,
             _ if topic == SCHEMAS_TOPIC => self.includes_schemas,
             Some(filter) => filter.matches(topic) && !is_internal_topic(topic),
             None => !topic.starts_with("__"),
@@ -156,6 +168,20 @@ pub fn is_transient(exception: &Exception) -> bool {
 }
 
 pub type Offsets = BTreeMap<TopicPartition, Offset>;
+
+/// Leaves out the partitions without a leader.
+pub fn by_leader<'a>(
+    topics: &Topics,
+    partitions: impl IntoIterator<Item = &'a TopicPartition>,
+) -> BTreeMap<i32, Vec<&'a TopicPartition>> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for name in partitions {
+        if let Ok(partition) = partition_of(topics, name) {
+            groups.entry(partition.leader_id.0).or_default().push(name);
+        }
+    }
+    groups
+}
 
 /// Fails unless every partition has answered.
 pub fn list_offsets(

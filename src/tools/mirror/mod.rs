@@ -3,13 +3,14 @@
 //! The tool has no state. Its position is the end of the target's log, and every append names the end
 //! that it expects, so any number of tools may run or be killed.
 //!
-//! - Actions: `follow.rs`, `opening.rs`, `describe.rs`, `verify.rs`, `back.rs`.
+//! - Actions: `plan.rs`, `follow.rs`, `opening.rs`, `describe.rs`, `back.rs`, and `verify.rs` with
+//!   `verify_cluster.rs`.
 //! - `arguments.rs` explains mistakes in the options, and `interruption.rs` what a signal has left.
 //! - `link.rs` has the clients of both sides, and `target.rs` the calls of OttlaMirror.
 //! - Records: `admission.rs` checks the start, and `copier.rs` declares topics and gives each pair of
 //!   leaders a `fetcher.rs`. `cursor.rs` decides what a response means for one partition.
-//! - The rest of a cluster: `settings.rs`, `groups.rs`, `acls.rs`, `transactions.rs`.
-//! - `reader.rs` reads one partition, `writer.rs` writes one of Kafka, and `progress.rs` prints the status.
+//! - The rest of a cluster: `settings.rs`, `groups.rs`, `group_settings.rs`, `acls.rs`, `transactions.rs`.
+//! - `reader.rs` reads partitions, `writer.rs` writes those of Kafka, and `progress.rs` prints the status.
 
 mod acls;
 mod admission;
@@ -20,16 +21,19 @@ mod cursor;
 mod describe;
 mod fetcher;
 mod follow;
+mod group_settings;
 mod groups;
 mod interruption;
 mod link;
 mod opening;
+mod plan;
 mod progress;
 mod reader;
 mod settings;
 mod target;
 mod transactions;
 mod verify;
+mod verify_cluster;
 mod writer;
 
 use std::fmt::Display;
@@ -53,6 +57,8 @@ const OPTIONS: &[OptionSpec] = &[
     value("bootstrap-server", "HOST:PORT", "The target."),
     value("command-config", "FILE", "Client properties for the target."),
     value("topics", "REGEX", "Matches whole names. By default, all that do not begin with __."),
+    value("exclude", "REGEX", "Leaves out the topics whose whole names match."),
+    flag("plan", "List what will come, what will not, and whether there is room. Writes nothing."),
     flag("follow", "Copy until stopped, or until all topics are open."),
     flag("describe", "Show each closed partition's state and lag. Needs no source."),
     flag("verify", "Compare both sides."),
@@ -62,13 +68,15 @@ const OPTIONS: &[OptionSpec] = &[
     flag("back", "Follow from Ottla (--source) into Kafka."),
     flag("acls", "Keep the ACLs of topics, groups and transactional ids equal, removals too."),
     flag("no-acls", "Leave the target's ACLs alone."),
+    flag("no-groups", "With --copy: leave out the groups, so that applications read from the start."),
     value("throttle", "BYTES", "The limit per second for reading the source."),
     flag("truncate", "With --follow: close open topics, and set aside what the source lacks."),
     flag("json", "With --describe: print JSON."),
     value("timeout-ms", "MS", "How long --cut-over and --fail-over wait (60000)."),
     value("last", "DURATION", "With --copy: only this much of the past, such as 10m."),
 ];
-const ACTIONS: &[&str] = &["follow", "describe", "verify", "cut-over", "fail-over", "copy", "back"];
+const ACTIONS: &[&str] =
+    &["plan", "follow", "describe", "verify", "cut-over", "fail-over", "copy", "back"];
 /// The options that would be ignored by all actions but these.
 const RESTRICTED_OPTIONS: &[(&str, &[&str])] = &[
     ("throttle", &["follow", "cut-over", "copy"]),
@@ -76,6 +84,7 @@ const RESTRICTED_OPTIONS: &[(&str, &[&str])] = &[
     ("json", &["describe"]),
     ("timeout-ms", &["cut-over", "fail-over"]),
     ("last", &["copy"]),
+    ("no-groups", &["copy"]),
 ];
 const NAMES_SHOWN_MAX: usize = 20;
 
@@ -86,8 +95,7 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     let timeout = Duration::from_millis(timeout_ms.unwrap_or(60_000).into());
     let last_ms = options.value("last")?.map(parse_duration_ms).transpose();
     let last_ms = last_ms.map_err(|hint| options.usage_error(format!("For --last, {hint}.")))?;
-    let selection =
-        Selection::new(options.value("topics")?).map_err(|it| arguments::explain("topics", it))?;
+    let selection = Selection::new(&options)?;
     let mut target = arguments::client(&options, "bootstrap-server", "command-config")?;
     if options.has("describe") {
         return describe::run(&mut target, &selection, &options, out);
@@ -96,8 +104,10 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
         return opening::fail_over(&mut target, &selection, timeout, out);
     }
     let connect = || Link::connect(&options, target, selection);
-    if options.has("verify") {
-        verify::run(connect()?, out)
+    if options.has("plan") {
+        plan::run(connect()?, &options, out)
+    } else if options.has("verify") {
+        verify::run(connect()?, &options, out)
     } else if options.has("back") {
         back::run(connect()?, out)
     } else if options.has("follow") {

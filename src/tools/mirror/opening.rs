@@ -5,16 +5,16 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use super::copier::Copier;
-use super::groups::Bounds;
+use super::groups::{Bounds, Precedence, Survey};
 use super::interruption::InterruptionNotice;
 use super::link::{Offsets, Selection, about, is_transient, list_log_ends, list_offsets};
 use super::progress::{erase_status, print_warning};
 use super::target::{self, Copies, is_closed, partitions_of};
 use super::verify::describe_late_start;
-use super::{count_of, ensure_none, groups, some_of, transactions};
+use super::{count_of, ensure_none, group_settings, groups, some_of, transactions};
 use crate::admin::{Admin, EARLIEST};
 use crate::{Exception, Output, ToolError, ToolResult, ensure};
-use ottla_base::common::{IntoBTree, Offset, TopicPartition};
+use ottla_base::common::{IntoBTree, Offset, TopicPartition, quoted};
 use ottla_protocol::messages::ottla_mirror::{MirrorOperation, SourceTopic};
 
 const QUIET_TIME: Duration = Duration::from_secs(2);
@@ -69,7 +69,7 @@ pub fn cut_over(
         let (lines, outcome) = match cut_over.prepare() {
             Ok(count) => break count,
             Err(Obstacle::Failure(lines)) => {
-                (lines, "Nothing was opened. Mend these, or leave them out with --topics.")
+                (lines, "Nothing was opened. Mend these, or leave them out with --exclude.")
             }
             Err(Obstacle::Wait(lines)) if start.elapsed() >= timeout => {
                 (lines, "The cut-over has timed out. Nothing was opened.")
@@ -131,7 +131,9 @@ impl CutOver {
             return Err(Obstacle::Wait(obstacles));
         }
         let ends = self.ends.iter().map(|(name, (end, _))| (name.clone(), *end)).into_btree_map();
-        let differences = copy_groups(&mut self.copier, &ends)?;
+        let (survey, mut differences) = copy_groups(&mut self.copier, &ends)?;
+        survey.check()?;
+        differences.extend(survey.differences());
         let adopted_count = transactions::adopt(&mut self.copier.link, &states)?;
         self.copier.compare()?;
         self.check_equal_and_quiet()?;
@@ -173,7 +175,7 @@ impl CutOver {
         let busy = self.ends.iter().filter(|(_, (_, since))| now - *since < QUIET_TIME);
         wait_for(
             busy.map(|it| it.0),
-            "The source has not been quiet for two seconds. Stop its producers.",
+            "The source has not been quiet for two seconds. Stop its producers, or use --exclude.",
         )?;
         let is_equal = |name: &TopicPartition| {
             partitions.get(name).map(|it| it.progress()).is_some_and(|it| {
@@ -188,8 +190,9 @@ impl CutOver {
     }
 }
 
-/// The copies are complete by now, and reach to the `ends`.
-fn copy_groups(copier: &mut Copier, ends: &Offsets) -> Result<Vec<String>, Exception> {
+/// The copies are complete by now, and reach to the `ends`. Also returns a line for each setting that
+/// cannot be copied.
+fn copy_groups(copier: &mut Copier, ends: &Offsets) -> Result<(Survey, Vec<String>), Exception> {
     let Copier { link, partitions, .. } = copier;
     let starts = list_offsets(&mut link.target, &Vec::from_iter(ends.keys().cloned()), EARLIEST)?;
     let bounds = starts.into_iter().map(|(name, start)| {
@@ -197,7 +200,33 @@ fn copy_groups(copier: &mut Copier, ends: &Offsets) -> Result<Vec<String>, Excep
         let offsets = start..ends[&name];
         (name, Bounds { offsets, epoch_max })
     });
-    groups::copy(&mut link.source, &mut link.target, &bounds.into_btree_map())
+    let mut survey = Survey::take(&mut link.source, &mut link.target, &|it| ends.contains_key(it))?;
+    survey.copy(&mut link.target, &bounds.into_btree_map(), Precedence::Source);
+    let problems = group_settings::copy(&mut link.source, &mut link.target, &survey)?;
+    Ok((survey, problems))
+}
+
+/// An application that starts with its usual group would otherwise seem to find no records.
+fn copy_groups_of_sample(copier: &mut Copier, ends: &Offsets, out: &mut Output) -> ToolResult {
+    let (survey, problems) = match copy_groups(copier, ends) {
+        Ok(copied) => copied,
+        Err(cause) => {
+            print_warning(cause.message);
+            return Ok(());
+        }
+    };
+    problems.into_iter().chain(survey.check().err().map(|it| it.message)).for_each(print_warning);
+    let ids = survey.pairs.iter().map(|it| it.group.group_id.as_str());
+    let ids = Vec::from_iter(ids.filter(|id| !survey.active.contains(*id)).map(quoted));
+    if ids.is_empty() {
+        return Ok(());
+    }
+    writeln!(
+        out,
+        "Copied the offsets of {}: {}. They go on where they stood, unless you give --no-groups.",
+        count_of(ids.len(), "group"),
+        some_of(&ids)
+    )
 }
 
 pub fn fail_over(
@@ -279,8 +308,8 @@ pub fn copy(
     copier.copies.retain(|name, _| complete.contains(&TopicPartition::new(name.clone(), 0)));
     let copied = copier.partitions.values().filter(|it| copier.copies.contains_key(&it.name.topic));
     let ends = copied.map(|it| (it.name.clone(), it.wanted.end)).into_btree_map();
-    if let Err(cause) = copy_groups(&mut copier, &ends) {
-        print_warning(cause.message);
+    if copier.copies_groups {
+        copy_groups_of_sample(&mut copier, &ends, out)?;
     }
     let link = &mut copier.link;
     let mut copies = target::describe(&mut link.target, &link.selection)?;

@@ -35,6 +35,8 @@ pub struct Status {
     pub waiting_count: usize,
     /// The topics that the target does not take.
     pub refused_count: usize,
+    /// The groups' offsets could not be copied.
+    pub has_stale_groups: bool,
     pub lag: i64,
     pub copied_bytes: u64,
 }
@@ -87,7 +89,7 @@ impl ProgressLine {
         let smoothed = self.gain.map_or(gain, |earlier| earlier + SMOOTHING * (gain - earlier));
         self.gain = (last.counts() == status.counts()).then_some(smoothed);
         let megabytes = (status.copied_bytes - last.copied_bytes) as f64 / 1e6;
-        let is_known = status.failed_count + status.waiting_count == 0;
+        let is_known = status.failed_count + status.waiting_count == 0 && !status.has_stale_groups;
         let lag = match status.lag {
             lag if is_known => lag.to_string(),
             0 => "unknown".to_owned(),

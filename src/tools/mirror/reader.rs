@@ -1,26 +1,29 @@
-//! Reads one partition from its leader, for `--verify` and `--back`.
+//! Reads partitions from their leaders, for `--plan`, `--verify` and `--back`.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use kafka_protocol::messages::TopicName;
 
-use super::link::about;
+use super::link::{Offsets, about, by_leader};
 use crate::Exception;
 use crate::admin::{
-    Admin, AttemptError, RequestTarget, Topics, partition_of, single_result, str_bytes,
+    Admin, AttemptError, RequestTarget, Topics, by_topic, partition_of, single_result, str_bytes,
 };
 use crate::console::consumer::delivery::Delivery;
 use ottla_base::common::{Offset, TopicPartition};
-use ottla_protocol::batch::Record;
+use ottla_protocol::batch::{Record, batches};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
 use ottla_protocol::wire::ResponseRecords;
 
 pub const LAST_FETCH_BY_NAME: i16 = 12;
-const FETCH_BYTES: i32 = 1 << 20;
+pub const FETCH_BYTES: i32 = 1 << 20;
 const FETCH_BYTES_MIN: i32 = 16 << 10;
+/// What the partitions of one prefetch share.
+pub const PREFETCH_BYTES: i32 = 32 << 20;
 /// A batch that is larger than a quota's whole window never comes.
 const THROTTLE_PATIENCE: Duration = Duration::from_secs(120);
 
@@ -64,6 +67,47 @@ pub struct LogReader<'a> {
     /// Looking it up costs as much as the topic has partitions, so that is left to retries.
     leader: Option<i32>,
     fetch_bytes: i32,
+    prefetched: Option<Prefetched>,
+}
+
+/// What a `read_committed` consumer gets at an offset, or its error.
+pub struct Prefetched {
+    offset: Offset,
+    pub data: PartitionData,
+}
+
+/// Fetches at all `offsets`, with one request for each leader. It tries only once, and may give a
+/// partition too few bytes for a batch, so a [`LogReader`] has to get what is missing.
+pub fn prefetch(
+    admin: &mut Admin,
+    topics: &Topics,
+    offsets: &Offsets,
+) -> BTreeMap<TopicPartition, Prefetched> {
+    let share = PREFETCH_BYTES / offsets.len().max(1) as i32;
+    let (share, mut results) = (share.clamp(FETCH_BYTES_MIN, FETCH_BYTES), BTreeMap::new());
+    admin.deadline = None;
+    for (leader, names) in by_leader(topics, offsets.keys()) {
+        let rows = by_topic(names, |name| {
+            let row = FetchPartition::default().with_partition(name.partition);
+            row.with_fetch_offset(offsets[name]).with_partition_max_bytes(share)
+        });
+        let topic = |(name, rows): (TopicName, _)| {
+            FetchTopic::default().with_topic(name.0).with_partitions(rows)
+        };
+        let request = FetchRequest::default()
+            .with_isolation_level(Isolation::Committed as i8)
+            .with_max_bytes(2 * PREFETCH_BYTES)
+            .with_topics(rows.map(topic).collect());
+        let response = admin.ask(RequestTarget::Node(leader), &request, 5..=LAST_FETCH_BY_NAME);
+        for topic in response.into_iter().flat_map(|it| it.responses) {
+            for data in topic.partitions {
+                let name = TopicPartition::new(&*topic.topic, data.partition_index);
+                results
+                    .extend(offsets.get(&name).map(|&offset| (name, Prefetched { offset, data })));
+            }
+        }
+    }
+    results
 }
 
 impl<'a> LogReader<'a> {
@@ -74,7 +118,14 @@ impl<'a> LogReader<'a> {
         topics: &Topics,
     ) -> Self {
         let leader = partition_of(topics, &partition).ok().map(|it| it.leader_id.0);
-        Self { side, admin, partition, leader, fetch_bytes: FETCH_BYTES }
+        Self { side, admin, partition, leader, fetch_bytes: FETCH_BYTES, prefetched: None }
+    }
+
+    pub fn with_prefetched(self, prefetched: Option<Prefetched>) -> Self {
+        let has_batch = |it: &Prefetched| {
+            it.data.error_code == 0 && batches(&bytes_of(&it.data)).next().is_some()
+        };
+        Self { prefetched: prefetched.filter(has_batch), ..self }
     }
 
     pub fn fetch(
@@ -128,7 +179,10 @@ impl<'a> LogReader<'a> {
         &mut self,
         offset: Offset,
     ) -> Result<(Delivery, PartitionData), Exception> {
-        let mut data = self.fetch(offset, Isolation::Committed)?;
+        let mut data = match self.prefetched.take().filter(|it| it.offset == offset) {
+            Some(prefetched) => prefetched.data,
+            None => self.fetch(offset, Isolation::Committed)?,
+        };
         let mut delivery = Delivery::new(self.partition.clone(), 0, offset.into());
         let aborted = data.aborted_transactions.take().unwrap_or_default();
         delivery.add_batches(&bytes_of(&data), aborted, true).map_err(self.side.blame())?;

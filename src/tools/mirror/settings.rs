@@ -8,7 +8,7 @@ use crate::admin::{Admin, ConfigEntry, RequestTarget, ResourceType, delete_confi
 use ottla_base::common::{IntoBTree, TopicName};
 use ottla_protocol::error::ErrorCode;
 
-const TOPICS_PER_REQUEST: usize = 100;
+const TOPICS_PER_REQUEST: usize = 500;
 /// DescribeConfigs' source of a value that was set for the topic.
 const TOPIC_OVERRIDE: i8 = 1;
 /// The settings that decide what a topic keeps and accepts, so that the source's defaults matter too.
@@ -28,6 +28,8 @@ const INHERITED_PREFIXES: &[&str] = &[
 /// The settings that are about one cluster's brokers and storage.
 const LOCAL_PREFIXES: &[&str] =
     &["min.insync.", "leader.replication.", "follower.replication.", "remote.", "local.retention."];
+pub const UNTIERED: &str = "It is tiered at the source, but all of its copy stays on the target's disks. \
+    Give the copy remote.storage.enable=true and a local retention, which act once it is open.";
 const RETENTION_KEYS: [&str; 2] = ["retention.ms", "retention.bytes"];
 /// Kafka 4 has replaced this key by the next two.
 const TIMESTAMP_DIFFERENCE_KEY: &str = "message.timestamp.difference.max.ms";
@@ -47,7 +49,10 @@ struct Setting {
 }
 
 #[derive(Default)]
-pub struct Settings(BTreeMap<String, Setting>);
+pub struct Settings {
+    values: BTreeMap<String, Setting>,
+    pub is_tiered: bool,
+}
 
 /// The new overrides by key. `None` removes one.
 type Changes = BTreeMap<String, Option<String>>;
@@ -76,24 +81,28 @@ impl Settings {
                 ))
             })
             .into_btree_map();
+        let is_tiered = settings.get("remote.storage.enable").is_some_and(|it| it.value == "true");
         settings.retain(|key, _| !has_prefix(key, LOCAL_PREFIXES));
-        Self(settings)
+        Self { values: settings, is_tiered }
     }
 
     /// Takes an older source's limit for timestamps over into the keys that have replaced it.
     pub fn with_current_keys(mut self) -> Self {
-        let Some(difference) = self.0.remove(TIMESTAMP_DIFFERENCE_KEY) else { return self };
+        let Some(difference) = self.values.remove(TIMESTAMP_DIFFERENCE_KEY) else { return self };
         for key in TIMESTAMP_LIMIT_KEYS {
-            if self.0.get(key).is_none_or(|it| !it.is_override && it.value == i64::MAX.to_string())
+            if self
+                .values
+                .get(key)
+                .is_none_or(|it| !it.is_override && it.value == i64::MAX.to_string())
             {
-                self.0.insert(key.to_owned(), difference.clone());
+                self.values.insert(key.to_owned(), difference.clone());
             }
         }
         self
     }
 
     pub fn get(&self, key: &str) -> Option<&str> {
-        self.0.get(key).map(|it| &*it.value)
+        self.values.get(key).map(|it| &*it.value)
     }
 
     pub fn is_compacted(&self) -> bool {
@@ -102,14 +111,14 @@ impl Settings {
 
     pub fn turn_retention_off(&mut self) {
         let unlimited = Setting { value: "-1".to_owned(), is_override: true };
-        self.0.extend(RETENTION_KEYS.map(|key| (key.to_owned(), unlimited.clone())));
+        self.values.extend(RETENTION_KEYS.map(|key| (key.to_owned(), unlimited.clone())));
     }
 
     /// What makes `target` act like these settings.
     pub fn changes_for(&self, target: &Self) -> Changes {
         let mut changes = Changes::new();
-        for (key, theirs) in &self.0 {
-            let Some(ours) = target.0.get(key) else { continue };
+        for (key, theirs) in &self.values {
+            let Some(ours) = target.values.get(key) else { continue };
             let is_wanted = theirs.is_override || has_prefix(key, INHERITED_PREFIXES);
             if is_wanted
                 && (ours.value != theirs.value || (theirs.is_override && !ours.is_override))
@@ -123,8 +132,10 @@ impl Settings {
     }
 
     fn warn_of_unknown_keys(&self, target: &Self, notices: &Notices) {
-        for (key, _) in
-            self.0.iter().filter(|(key, it)| it.is_override && !target.0.contains_key(*key))
+        for (key, _) in self
+            .values
+            .iter()
+            .filter(|(key, it)| it.is_override && !target.values.contains_key(*key))
         {
             notices.warn_once(format!(
                 "The target does not know the topic setting {key}, which is left out."
@@ -191,6 +202,9 @@ fn copy_topic(
         Some(value) => set_config(key, value),
         None => delete_config(key),
     }));
+    if theirs.is_tiered && !ours.is_tiered && retention == Retention::AsAtSource {
+        link.notices.warn_once(format!("{name}: {UNTIERED}"));
+    }
     let mut alter =
         |changes| link.target.alter_configs(RequestTarget::Any, ResourceType::Topic, name, changes);
     if changes.is_empty() || alter(&changes).is_ok() {
@@ -205,6 +219,11 @@ fn copy_topic(
                     change[0].name, cause.message
                 );
                 result.problem = Some(problem);
+            }
+            Err(cause) if cause.is(ErrorCode::TopicAuthorizationFailed) => {
+                let need =
+                    "Its settings are not copied. This user needs ALTER_CONFIGS on the target";
+                result.problem = Some(format!("{need}: {}", cause.message));
             }
             other => other?,
         }

@@ -1,6 +1,6 @@
 //! `--verify`.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 use std::thread::sleep;
@@ -13,10 +13,11 @@ use super::link::{Link, Offsets, about, list_log_ends, list_offsets};
 use super::progress::print_warning;
 use super::reader::{Isolation, LogReader, Side, bytes_of, content_digest, differing_records};
 use super::target::{self, Copies, is_closed, partitions_of};
-use super::{count_of, ensure_none, settings};
-use crate::admin::{EARLIEST, Topics, single_result};
+use super::{count_of, ensure_none, settings, some_of, verify_cluster};
+use crate::admin::{EARLIEST, LATEST, Topics, single_result};
+use crate::options::Options;
 use crate::{Exception, Output, ToolResult};
-use ottla_base::common::{Offset, TopicPartition};
+use ottla_base::common::{Offset, TopicName, TopicPartition};
 use ottla_protocol::batch::{Record, batches, compute_crc};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::ottla_mirror::{MirroredPartition, MirroredTopic};
@@ -42,16 +43,21 @@ struct Verifier {
     ours: Topics,
     differences: Vec<String>,
     lag: i64,
+    /// How many offsets of each open topic are newer than the source's end.
+    leads: BTreeMap<TopicName, i64>,
+    /// The offsets of each closed partition.
+    closed: BTreeMap<TopicPartition, Range<Offset>>,
 }
 
 /// The bounds of a topic's logs. The copy's are read first, because they follow the source's.
 struct LogBounds {
     our_starts: Offsets,
+    our_ends: Offsets,
     their_starts: Offsets,
     their_ends: Offsets,
 }
 
-pub fn run(mut link: Link, out: &mut Output) -> ToolResult {
+pub fn run(mut link: Link, options: &Options, out: &mut Output) -> ToolResult {
     let mut copies = describe_settled(&mut link)?;
     let theirs = link.announce(out)?;
     let ours = link.target.list_topics()?;
@@ -62,19 +68,32 @@ pub fn run(mut link: Link, out: &mut Output) -> ToolResult {
     let mut differences = link.selection.find_missing(&theirs);
     let missing = theirs.keys().filter(|name| !copies.contains_key(name.as_str()));
     differences.extend(missing.map(|name| format!("{name}: The target has no copy of it.")));
-    let mut verifier = Verifier { ours, link, theirs, differences, lag: 0 };
+    let (leads, closed) = Default::default();
+    let mut verifier = Verifier { ours, link, theirs, differences, lag: 0, leads, closed };
     for (name, copy) in &copies {
         if let Err(cause) = verifier.compare_topic(copy) {
             verifier.differences.push(format!("{name}: Cannot compare it. {}", cause.message));
         }
     }
-    ensure_none(&verifier.differences, "The two sides differ.")?;
-    writeln!(
-        out,
-        "Verified {}: equal up to the end of the copy, with a lag of {}.",
-        count_of(copies.len(), "topic"),
-        verifier.lag
-    )
+    let Verifier { mut link, mut differences, lag, leads, closed, .. } = verifier;
+    let report = verify_cluster::compare(&mut link, &copies, &closed, options);
+    differences.extend(report.differences);
+    let extent = match leads.values().sum::<i64>() {
+        0 => format!(", with a lag of {lag}."),
+        lead => format!(
+            "{}. The source lacks the target's last {lead} offsets, in {}. Unless --back copies them, a \
+             return loses them.",
+            if closed.is_empty() { String::new() } else { format!(", with a lag of {lag}") },
+            some_of(leads.keys())
+        ),
+    };
+    if differences.is_empty() {
+        let topics = count_of(copies.len(), "topic");
+        writeln!(out, "Verified {topics}: equal up to the end of the copy{extent}")?;
+    }
+    report.lines.iter().try_for_each(|line| writeln!(out, "{line}"))?;
+    out.flush()?;
+    ensure_none(&differences, "The two sides differ.")
 }
 
 /// A new leader confirms its copy only when it has heard from its followers.
@@ -151,6 +170,12 @@ impl Verifier {
             let difference =
                 result.unwrap_or_else(|it| Some(format!("Cannot compare it. {}", it.message)));
             self.differences.extend(difference.map(|it| format!("{name}: {it}")));
+            let lead = bounds.our_ends[name] - bounds.their_ends[name];
+            if row.is_closed {
+                self.closed.insert(name.clone(), bounds.our_starts[name]..row.copied_end);
+            } else if lead > 0 && !copy.is_sample {
+                *self.leads.entry(name.topic.clone()).or_default() += lead;
+            }
             if row.is_closed || copy.is_sample {
                 self.lag =
                     self.lag.saturating_add((bounds.their_ends[name] - row.copied_end).max(0));
@@ -188,6 +213,7 @@ impl Verifier {
     fn read_bounds(&mut self, names: &[TopicPartition]) -> Result<LogBounds, Exception> {
         Ok(LogBounds {
             our_starts: list_offsets(&mut self.link.target, names, EARLIEST)?,
+            our_ends: list_offsets(&mut self.link.target, names, LATEST)?,
             their_starts: list_offsets(&mut self.link.source, names, EARLIEST)?,
             their_ends: list_log_ends(&mut self.link.source, names)?,
         })
