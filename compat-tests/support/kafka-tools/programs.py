@@ -34,6 +34,7 @@ MAIN_CLASSES = {
     "reassign-partitions": PACKAGE + "reassign.ReassignPartitionsCommand",
     "share-groups": PACKAGE + "consumer.group.ShareGroupCommand",
     "storage": "kafka.tools.StorageTool",
+    "streams-application-reset": PACKAGE + "StreamsResetter",
     "streams-groups": PACKAGE + "streams.StreamsGroupCommand",
     "topics": PACKAGE + "TopicCommand",
     "transactions": PACKAGE + "TransactionsCommand",
