@@ -278,8 +278,9 @@ func TestRecordsAreReadAsTheyWereSeeded(t *testing.T) {
 
 func TestAGroupLosesACommitAndGetsItsRecordsAgain(t *testing.T) {
 	broker := ottla.Start(t, ottla.Options{Topics: []string{"orders"}})
+	// With a cooperative balancer, franz-go keeps its position when it joins again after a failed commit.
 	client := connect(t, broker, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit(),
-		kgo.HeartbeatInterval(100*time.Millisecond))
+		kgo.HeartbeatInterval(100*time.Millisecond), kgo.Balancers(kgo.RangeBalancer()))
 	values := make(chan string, 10)
 	go func() {
 		for t.Context().Err() == nil {

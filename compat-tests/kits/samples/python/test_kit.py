@@ -303,9 +303,11 @@ def test_schemas_encode_a_seed_and_decode_a_read(ottla_broker):
         ottla_broker.seed([{"topic": "other", "value": 1}], encode=True)
     ottla_broker.seed([{"topic": "orders", "key": "12", "value": {"item": {"unit_price": 3}}}], encode=True)
     assert values(ottla_broker, "orders") == [value_id.to_bytes(5, "big") + b"\x02\x06"]
-    ottla_broker.seed([{"topic": "orders", "key": (2 << 24).to_bytes(8, "big"), "value": "plain"}])
+    ottla_broker.seed([{"topic": "orders", "value": "plain"}])
     decoded, plain = ottla_broker.read("orders", decode=True)
     assert (decoded["key"], decoded["value"], plain["value"]) == ("12", {"item": {"unit_price": 3}}, "plain")
+    ottla_broker.seed([{"topic": "numbered", "key": (value_id << 24).to_bytes(8, "big"), "value": "plain"}])
+    assert ottla_broker.read("numbered", decode=True) == ottla_broker.read("numbered")
 
 
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
