@@ -60,6 +60,9 @@ pub struct Owner {
     /// Only a point has these: the topics that the next snapshot lacks.
     #[prost(message, repeated, tag = "15")]
     pub deletions: Vec<Deletion>,
+    /// The last generation that began by going back to a moment, or 0.
+    #[prost(int64, tag = "16")]
+    pub rewound_generation: i64,
 }
 
 /// The groups lose a topic's offsets at once, while the bucket's metadata may keep the topic for longer.

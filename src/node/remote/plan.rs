@@ -66,8 +66,8 @@ fn opened_mark(moment: Option<Moment>, generation: i64) -> i64 {
 /// Whether the logs of a directory that was opened with `mark` lead to the bucket's state at `moment`.
 pub(super) fn can_reopen(mark: i64, moment: Option<Moment>, owner: &Owner) -> bool {
     // No log follows a restore that has gone back. Earlier releases left no mark.
-    let has_only_gone_on = mark == 0
-        || (mark == opened_mark(None, owner.generation - 1) && owner.restored_moment.is_empty());
+    let marks = opened_mark(None, owner.rewound_generation)..opened_mark(None, owner.generation);
+    let has_only_gone_on = marks.contains(&mark) || (mark == 0 && owner.rewound_generation == 0);
     mark == opened_mark(moment, owner.generation) || (moment.is_none() && has_only_gone_on)
 }
 

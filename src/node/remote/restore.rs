@@ -203,6 +203,7 @@ impl<'r> Restore<'r> {
             kept_version,
             restored_version: old.version + 1,
             restored_moment: self.moment_text(),
+            rewound_generation: point.map_or(old.rewound_generation, |_| generation + 1),
             token: env.random.uuid().into(),
             token_offset: 0,
             version: old.version + 1,

@@ -227,7 +227,8 @@ def a_partition_that_is_added_again_after_a_restore_takes_no_records_of_older_di
     with start(store, f"--set={GENERATION}=1", data=disks) as broker:
         before = datetime.now(UTC).isoformat(timespec="milliseconds")
         grow(broker, ["old"])
-    open_at(store, f"--data-dir={opened_disks}").stop()
+    with open_at(store, f"--data-dir={opened_disks}") as broker:
+        expect(read(broker, "orders", 1), ["old"])
     with start(store, *options({GENERATION: 2, POINT: before})) as broker:
         grow(broker, ["new", "newer"])
     assert "before a restore" in refusal(f"--open={store.settings['ottla.remote.url']}", f"--data-dir={opened_disks}")
