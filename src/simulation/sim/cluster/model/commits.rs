@@ -111,7 +111,9 @@ impl PartitionModel {
 
     /// Up to where a leader's log is the history. What a fault has changed says nothing about that.
     fn find_shared_end(&self, seen: &Sighting<'_>) -> Offset {
+        // A power loss changes no header, so a batch with a known checksum is then a producer's retry.
         let damage = self.replicas[&seen.node].damage.as_ref();
+        let damage = damage.filter(|it| it.cause != Cause::PowerLoss);
         let is_stale = self.replicas[&seen.node].stale_from.is_some();
         let mut shared_end = seen.log.local_start_offset();
         for batch in seen.read(0..self.history.end()) {
