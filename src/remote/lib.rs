@@ -51,7 +51,7 @@ pub use object::{BucketFormat, RemoteError};
 pub use owner::{Bucket, Deletion, Owner};
 pub use past::{Past, Points, swap_time};
 pub use snapshot::{SnapshotDraft, SnapshotFolder, is_about_access};
-pub use store::{Precondition, Store, StoreError, open_store, retry};
+pub use store::{PlatformKeys, Precondition, Store, StoreError, open_store, retry};
 #[cfg(any(test, feature = "testing"))]
 pub use store::{SimStore, StoreFaults};
 pub use survey::{Scrutiny, SurveyParams};

@@ -32,6 +32,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 
 use ottla_base::env::Clock;
+pub use s3::PlatformKeys;
 pub use settings::open_store;
 #[cfg(any(test, feature = "testing"))]
 pub use sim::{SimStore, StoreFaults};

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, Checksum};
+use object_store::aws::{
+    AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredentialProvider, Checksum,
+};
 
 use super::answer::Answer;
 use super::cloud::{CloudStore, TagKind};
@@ -10,7 +12,11 @@ use super::errors::{BucketAddress, Service};
 use super::settings::{
     Location, Settings, is_name, no_retries, parse_endpoint, trimmed, trimmed_secret,
 };
-use ottla_config::{EtagStyle, RemoteKeys, S3Checksum, S3Encryption, StoreCredentials};
+use ottla_base::common::Secret;
+use ottla_base::env::Env;
+use ottla_config::{
+    BrokerConfig, EtagStyle, RemoteKeys, S3Checksum, S3Encryption, StoreCredentials,
+};
 
 pub(super) const SERVICE: Service = Service { name: "S3", settings: "ottla.remote.s3", advice };
 /// The region of Cloudflare's R2, which Amazon does not have.
@@ -55,6 +61,37 @@ pub(super) fn open(settings: &Settings, location: Location) -> Result<CloudStore
     };
     let address = Arc::new(BucketAddress { service: &SERVICE, endpoint, bucket });
     Ok(CloudStore { client: Box::new(client), address, prefix, tag_kind })
+}
+
+/// The keys of the machine's, the container's or the pod's role. Asking for them may go to a metadata address.
+pub struct PlatformKeys(AwsCredentialProvider);
+
+impl PlatformKeys {
+    /// It makes no request.
+    pub fn new(region: &str, env: &Env) -> Result<Self, String> {
+        let defaults = BrokerConfig::default().remote;
+        let keys = &RemoteKeys { s3_credentials: StoreCredentials::Platform, ..defaults };
+        let settings = Settings { keys, variables: &|name| std::env::var(name).ok(), env };
+        let ca_location = settings.value(None, &["AWS_CA_BUNDLE"]);
+        // The library has its providers only as a part of a bucket's client.
+        let client = builder_with_credentials(&settings)?
+            .with_bucket_name("none")
+            .with_region(region)
+            .with_retry(no_retries())
+            .with_http_connector(settings.transport(&SERVICE, ca_location)?)
+            .build();
+        Ok(Self(client.map_err(|error| error.to_string())?.credentials().clone()))
+    }
+
+    /// The key's id, its secret and any token. They are renewed before they expire.
+    pub async fn get(&self) -> Result<(String, Secret, Option<Secret>), String> {
+        let keys = self.0.get_credential().await.map_err(|error| error.to_string())?;
+        Ok((
+            keys.key_id.clone(),
+            Secret::new(&*keys.secret_key),
+            keys.token.as_deref().map(Secret::new),
+        ))
+    }
 }
 
 fn endpoint(settings: &Settings, region: &str) -> Result<String, &'static str> {

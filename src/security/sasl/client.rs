@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use zeroize::Zeroizing;
 
 use super::credentials::random_text;
+use super::oauth::Extensions;
 use super::scram::{ScramClient, ScramLogin};
 use super::{LoginError, LoginModules, SaslConfigError, ScramMechanism, plain, read_as_latin1};
 use ottla_base::common::Secret;
@@ -117,6 +118,16 @@ pub enum ClientStep {
 impl ClientExchange {
     pub(super) fn oauth(first_message: Zeroizing<Vec<u8>>) -> Self {
         Self { first_message, state: ExchangeState::OAuth, reading: None }
+    }
+
+    /// For a mechanism that has one message, which the server accepts or refuses.
+    pub fn of_one_message(message: Vec<u8>) -> Self {
+        Self { first_message: message.into(), state: ExchangeState::Verdict, reading: None }
+    }
+
+    /// For OAUTHBEARER with a token that the caller has made.
+    pub fn of_token(token: &str) -> Self {
+        Self::oauth(Extensions::default().message_with(token))
     }
 
     pub fn first_message(&self) -> Vec<u8> {

@@ -14,7 +14,7 @@ const FILE_PROPERTY: &str = "java.security.auth.login.config";
 const SERVER_SECTION: &str = "KafkaServer";
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// The modules that apply to one mechanism. All are Kafka's own, and there is at least one.
+/// The modules that apply to one mechanism. There is at least one.
 #[derive(Debug)]
 pub struct LoginModules {
     modules: Vec<LoginModule>,
@@ -27,6 +27,18 @@ impl LoginModules {
     pub fn from_setting(key: &str, text: &str) -> Result<Self, SaslConfigError> {
         let module = LoginModule::parse(text).map_err(|error| SaslConfigError::new(key, error))?;
         Self::new(vec![module], key.to_owned())
+    }
+
+    /// Like [`Self::from_setting`], for a caller that stands in for the plug-in `class`.
+    pub fn of_plug_in(key: &str, text: &str, class: &str) -> Result<Self, SaslConfigError> {
+        let module = LoginModule::parse(text).map_err(|error| SaslConfigError::new(key, error))?;
+        if module.class != class {
+            return Err(SaslConfigError::new(
+                key,
+                format!("this mechanism needs the module {class}"),
+            ));
+        }
+        Ok(Self { modules: vec![module], place: key.to_owned() })
     }
 
     /// The mechanism's setting counts first, then the listener's section of the login file, and

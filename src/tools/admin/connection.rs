@@ -143,9 +143,9 @@ impl NodeConnection {
     fn log_in(&mut self) -> Result<(), AttemptError> {
         let connector = self.connector.clone();
         let Some(login) = &connector.login else { return Ok(()) };
-        self.choose_mechanism(login.mechanism.name())?;
+        self.choose_mechanism(login.mechanism)?;
         let start = Instant::now();
-        let mut exchange = login.start()?;
+        let mut exchange = login.start(&self.address)?;
         let mut message = exchange.first_message();
         loop {
             let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());

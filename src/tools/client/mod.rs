@@ -4,8 +4,10 @@
 //! and `oauth` interpret the security settings, with the broker's own readers of stores, rules of trust
 //! and SASL mechanisms. `transport` opens sockets, and `response` decodes what comes from them.
 //! `metrics` has what the console tools measure on them.
-//! `registry/` is the client of a schema registry. Kafka's requests, routing and retries belong in `admin`.
+//! `aws/` logs in to Amazon MSK with IAM. `registry/` is the client of a schema registry.
+//! Kafka's requests, routing and retries belong in `admin`.
 
+mod aws;
 mod keys;
 pub mod metrics;
 mod oauth;

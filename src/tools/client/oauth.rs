@@ -98,7 +98,7 @@ mod tests {
     #[test]
     fn a_token_is_made_from_the_login_module_or_read_from_the_endpoint() {
         let first_message = |properties: ClientProperties| {
-            let exchange = SaslLogin::from_properties(&properties).unwrap().start().unwrap();
+            let exchange = SaslLogin::from_properties(&properties).unwrap().start("").unwrap();
             String::from_utf8(exchange.first_message()).unwrap()
         };
         let unsecured = first_message(properties(SUBJECT, &[]));

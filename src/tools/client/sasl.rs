@@ -5,19 +5,21 @@ use ottla_security::sasl::{
 };
 
 use super::ClientError;
+use super::aws::IamLogin;
 use super::oauth::{HANDLER_KEY, TokenSource};
 use super::properties::ClientProperties;
 
-const JAAS_KEY: &str = "sasl.jaas.config";
+pub(super) const JAAS_KEY: &str = "sasl.jaas.config";
 
 pub struct SaslLogin {
-    pub mechanism: Mechanism,
+    pub mechanism: &'static str,
     credentials: Credentials,
 }
 
 enum Credentials {
     Password(PasswordLogin),
     OAuth(Box<TokenSource>),
+    Iam(Box<IamLogin>),
 }
 
 impl From<SaslConfigError> for ClientError {
@@ -34,9 +36,16 @@ impl From<LoginError> for ClientError {
 
 impl SaslLogin {
     pub fn from_properties(properties: &ClientProperties) -> Result<Self, ClientError> {
+        if let Some(login) = IamLogin::from_properties(properties)? {
+            return Ok(Self {
+                mechanism: login.mechanism(),
+                credentials: Credentials::Iam(login.into()),
+            });
+        }
         let name = properties.get("sasl.mechanism").unwrap_or("GSSAPI");
         let mechanism = Mechanism::from_name(name).ok_or_else(|| {
-            let reason = "the tools have PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER";
+            let reason =
+                "the tools have PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER and AWS_MSK_IAM";
             ClientError::invalid_value("sasl.mechanism", name, reason)
         })?;
         properties.reject_classes(&["sasl.client.callback.handler.class", "sasl.login.class"])?;
@@ -56,7 +65,7 @@ impl SaslLogin {
                 Credentials::OAuth(Box::new(TokenSource::new(properties, &modules)?))
             }
         };
-        Ok(Self { mechanism, credentials })
+        Ok(Self { mechanism: mechanism.name(), credentials })
     }
 
     /// See [`PasswordLogin`].
@@ -64,10 +73,12 @@ impl SaslLogin {
         matches!(&self.credentials, Credentials::Password(login) if login.uses_latin1())
     }
 
-    pub fn start(&self) -> Result<ClientExchange, ClientError> {
+    /// `address` is the node's `host:port`.
+    pub fn start(&self, address: &str) -> Result<ClientExchange, ClientError> {
         match &self.credentials {
             Credentials::Password(login) => Ok(login.start()),
             Credentials::OAuth(tokens) => tokens.start(),
+            Credentials::Iam(login) => login.start(address),
         }
     }
 }

@@ -44,6 +44,7 @@ fn is_pair(key: &str, value: &str) -> bool {
 }
 
 /// The extensions of a client's message, ready to be sent.
+#[derive(Default)]
 pub struct Extensions(String);
 
 impl Extensions {

@@ -20,6 +20,7 @@ mod unsecured;
 mod validator;
 
 pub use login::OAuthLogin;
+pub(super) use message::Extensions;
 pub(super) use validator::{TokenRefusal, TokenValidator};
 #[cfg(any(test, feature = "testing"))]
 pub(super) use {jwt::Jwt, key_set::KeySet, unsecured::UnsecuredRules};
