@@ -221,7 +221,11 @@ mod tests {
     fn a_reassignment_may_not_add_replicas_to_a_broker_beyond_the_ceiling() {
         let mut image = Image::default();
         let topic_id = Uuid::from_u128(1);
-        image.apply_record(&MetadataRecord::Topic(TopicRecord { name: "t".into(), topic_id }));
+        image.apply_record(&MetadataRecord::Topic(TopicRecord {
+            name: "t".into(),
+            topic_id,
+            ..Default::default()
+        }));
         for broker_id in [1, 2] {
             let record = RegisterBrokerRecord { broker_id, ..Default::default() };
             image.apply_record(&MetadataRecord::RegisterBroker(record));

@@ -149,7 +149,7 @@ fn topic_records(
     cx: &ControllerContext<'_>,
 ) -> Result<Vec<MetadataRecord>, ControllerError> {
     let mut records = Vec::with_capacity(1 + configs.len() + partitions.len());
-    records.push(TopicRecord { name: name.clone(), topic_id: id.0 }.into());
+    records.push(TopicRecord { name: name.clone(), topic_id: id.0, ..Default::default() }.into());
     records.extend(configs.into_iter().map(|(key, value)| {
         MetadataRecord::from(ConfigRecord {
             resource_type: ConfigResourceType::Topic as i8,

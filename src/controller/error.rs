@@ -78,7 +78,7 @@ pub enum MirrorError {
     Open,
     #[error("The topic is a mirror of the cluster {0}.")]
     OtherSource(std::sync::Arc<str>),
-    #[error("A tiered topic cannot be cut back to a source. Delete it, to mirror it anew.")]
+    #[error("A tiered topic can be closed only when all nodes have release 0.5.0 or later.")]
     Tiered,
     #[error("An internal topic cannot be mirrored.")]
     Internal,
@@ -86,10 +86,7 @@ pub enum MirrorError {
     OutOfRange,
     #[error("The target has {0} partitions, which is more than the source has.")]
     MorePartitions(i32),
-    #[error(
-        "An earlier copy is still in the remote store. Try again later. Restore points keep it \
-         unless you run `ottla tools bucket purge`."
-    )]
+    #[error("An earlier copy is still in the remote store. Try again in ten minutes.")]
     Unpurged,
     #[error("{role} {id} runs a release without mirrors. Upgrade or unregister it first.")]
     OldNode { role: &'static str, id: i32 },

@@ -6,6 +6,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use uuid::Uuid;
+
 use super::brokers::ControllerSoftState;
 use super::create_topics::generate_topic_id;
 use super::error::{
@@ -194,7 +196,9 @@ impl Planner<'_> {
             }
             Some(_) => Ok(()),
             None if self.request.change != MirrorChange::Close => Err(MirrorError::Open.into()),
-            None if self.image.is_tiered(&topic.name) => Err(MirrorError::Tiered.into()),
+            None if self.image.is_tiered(&topic.name) && !self.image.uploads_mirrors() => {
+                Err(MirrorError::Tiered.into())
+            }
             None if topic.partitions.len() > source.partitions.len() => {
                 Err(MirrorError::MorePartitions(topic.partition_count()).into())
             }
@@ -220,12 +224,20 @@ impl Planner<'_> {
         if let Some(other) = self.image.topics().by_id(id) {
             return Err(ControllerError::TopicExists(other.name.clone()));
         }
-        if self.image.remote().deleted_topics.contains(&id) {
-            return Err(MirrorError::Unpurged.into());
-        }
+        let folder_id = match self.image.uploads_mirrors() {
+            true => self.random.uuid(),
+            false if self.image.remote().deleted_topics.contains(&id) => {
+                return Err(MirrorError::Unpurged.into());
+            }
+            false => Uuid::nil(),
+        };
         let mirror = self.closed_mirror(self.image.end_offset);
-        let factor = self.cx.inputs.default_replication_factor;
-        let mut records = vec![TopicRecord { name: source.name.clone(), topic_id: id.0 }.into()];
+        let factor = match source.replication_factor {
+            ..=0 => self.cx.inputs.default_replication_factor,
+            factor => factor,
+        };
+        let topic = TopicRecord { name: source.name.clone(), topic_id: id.0, folder_id };
+        let mut records = vec![topic.into()];
         records.extend(self.add_partitions(source, id, 0, factor, &mirror)?);
         Ok(records)
     }

@@ -143,7 +143,9 @@ impl RestoredTopic {
             if let Some(other) = image.topics().by_id(id) {
                 return Err(ControllerError::TopicExists(other.name.clone()));
             }
-            records.push(TopicRecord { name: name.clone(), topic_id: id.0 }.into());
+            records.push(
+                TopicRecord { name: name.clone(), topic_id: id.0, ..Default::default() }.into(),
+            );
         }
         let partitions = live.iter().flat_map(|topic| &topic.partitions);
         for (index, partition) in partitions.filter(|it| it.1.leader_epoch < *leader_epoch) {

@@ -10,6 +10,7 @@ use super::image::{
     BrokerRegistration, ConfigResource, ConfigResourceType, ControllerRegistration, FeatureRange,
     Image, PartitionRegistration, TopicImage,
 };
+use super::remote::folder_id_of;
 use ottla_base::common::{BrokerId, LeaderEpoch, TopicId};
 use ottla_base::machine::Position;
 use ottla_protocol::records::metadata as records;
@@ -154,22 +155,23 @@ impl Image {
             !self.topics.by_id.contains_key(&id),
             "topic id {id} is already in use"
         );
-        let topic = TopicImage { name: name.clone(), id, partitions: Default::default() };
+        let folder_id = folder_id_of(record);
+        let topic =
+            TopicImage { name: name.clone(), id, folder_id, partitions: Default::default() };
         self.topics.ids_by_name.insert(name, id);
         self.topics.by_id.insert(id, Arc::new(topic));
-        self.remote.deleted_topics.remove(&id);
+        self.remote.deleted_topics.remove(&folder_id);
     }
 
     /// Removes a topic together with its partitions and configs.
     fn remove_topic(&mut self, id: TopicId) {
         let topic = self.topics.by_id.remove(&id);
         ottla_base::invariant!(topic.is_some(), "cannot remove unknown topic {id}");
-        if let Some(topic) = topic {
-            self.topics.ids_by_name.remove(&topic.name);
-            self.configs.remove(&ConfigResource::topic(topic.name.clone()));
-        }
+        let Some(topic) = topic else { return };
+        self.topics.ids_by_name.remove(&topic.name);
+        self.configs.remove(&ConfigResource::topic(topic.name.clone()));
         if self.remote.generation > 0 {
-            self.remote.deleted_topics.insert(id);
+            self.remote.deleted_topics.insert(topic.folder_id);
         }
     }
 

@@ -97,6 +97,9 @@ pub struct FeatureRange {
 pub struct TopicImage {
     pub name: TopicName,
     pub id: TopicId,
+    /// Names its folder in the bucket. This is `id`, except for a mirror: all copies of a topic have one id,
+    /// and the bucket may still have an earlier one.
+    pub folder_id: TopicId,
     pub partitions: OrdMap<i32, Arc<PartitionRegistration>>,
 }
 

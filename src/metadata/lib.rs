@@ -44,6 +44,6 @@ pub use image::{
 pub use log_report::{LogCompleteness, LogReport};
 pub use node_marks::{MAINTENANCE_KEY, NodeMarks, RETIRED_KEY, parse_node_ids};
 pub use publisher::{MetadataSubscriber, PublishError, Publisher};
-pub use remote::{READ_ONLY_GENERATION, REMOTE_STORAGE_KEY};
+pub use remote::{READ_ONLY_GENERATION, REMOTE_STORAGE_KEY, folder_id_of};
 pub use schema_ids::HIGHEST_SCHEMA_ID_KEY;
 pub use security::{acl_record, credential_record, is_understood, quota_record, token_record};

@@ -79,7 +79,10 @@ impl ControllerRegistration {
 impl TopicImage {
     /// The topic's record, followed by its partitions' records in index order.
     pub fn to_records(&self) -> impl Iterator<Item = MetadataRecord> {
-        let topic = records::TopicRecord { name: self.name.clone(), topic_id: self.id.0 };
+        let folder_id =
+            if self.folder_id == self.id { uuid::Uuid::nil() } else { self.folder_id.0 };
+        let topic =
+            records::TopicRecord { name: self.name.clone(), topic_id: self.id.0, folder_id };
         let partition = |(index, partition): (&i32, &std::sync::Arc<PartitionRegistration>)| {
             MetadataRecord::Partition(partition.to_record(self.id.0, *index))
         };

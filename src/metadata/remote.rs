@@ -1,18 +1,21 @@
 //! The cluster's claim to its remote store, and the deleted topics that it has yet to purge there.
 
+use std::collections::BTreeSet;
+
 use imbl::OrdSet;
 use uuid::Uuid;
 
 use super::image::Image;
-use crate::BACKUP_FEATURE;
+use crate::{BACKUP_FEATURE, REMOTE_FEATURE};
 use ottla_base::common::{BrokerId, Offset, TopicId};
-use ottla_protocol::records::metadata::{MetadataRecord, RemoteStateRecord};
+use ottla_protocol::records::metadata::{MetadataRecord, RemoteStateRecord, TopicRecord};
 
 /// The topic config that turns tiering on. It has no default among the broker's keys.
 pub const REMOTE_STORAGE_KEY: &str = "remote.storage.enable";
 /// Marks the metadata of a node that only reads a store, as with `--open`.
 pub const READ_ONLY_GENERATION: i64 = -1;
 const TOPICS_PER_RECORD_MAX: usize = 1_000;
+const MIRROR_UPLOADS_LEVEL: i16 = 2;
 
 /// The store belongs to this cluster while it has one of the two tokens.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -26,8 +29,13 @@ pub struct RemoteImage {
     pub pending_offset: Offset,
     /// When that was. The store was within reach then. It is 0 after an earlier release.
     pub pending_ms: i64,
-    /// It never has the id of a topic that exists.
+    /// The ids of their folders. It never has that of a topic that exists.
     pub deleted_topics: OrdSet<TopicId>,
+}
+
+/// See [`crate::TopicImage::folder_id`].
+pub fn folder_id_of(topic: &TopicRecord) -> TopicId {
+    TopicId(if topic.folder_id.is_nil() { topic.topic_id } else { topic.folder_id })
 }
 
 impl RemoteImage {
@@ -66,6 +74,16 @@ impl RemoteImage {
 impl Image {
     pub fn remote(&self) -> &RemoteImage {
         &self.remote
+    }
+
+    /// The folders of the topics that exist.
+    pub fn folder_ids(&self) -> BTreeSet<TopicId> {
+        self.topics().iter().map(|it| it.folder_id).collect()
+    }
+
+    /// Whether all nodes upload closed mirrors, and cut the bucket together with them.
+    pub fn uploads_mirrors(&self) -> bool {
+        self.feature_level(REMOTE_FEATURE) >= MIRROR_UPLOADS_LEVEL
     }
 
     /// Whether the topics are those of another cluster's store, and cannot be changed.

@@ -47,7 +47,11 @@ fn controller(id: i32) -> MetadataRecord {
 }
 
 pub(crate) fn topic(name: &str, id: u128) -> MetadataRecord {
-    MetadataRecord::Topic(records::TopicRecord { name: name.into(), topic_id: Uuid::from_u128(id) })
+    MetadataRecord::Topic(records::TopicRecord {
+        name: name.into(),
+        topic_id: Uuid::from_u128(id),
+        ..Default::default()
+    })
 }
 
 pub(crate) fn partition(topic: u128, index: i32, replicas: &[i32]) -> MetadataRecord {

@@ -147,6 +147,12 @@ impl<'a> ManifestChange<'a> {
         self.discards.has_records = true;
     }
 
+    /// Takes a `shorter` state of the same log. A sweep finds the objects that are left over.
+    pub(crate) fn shorten(&mut self, shorter: Manifest) {
+        self.manifest = shorter;
+        self.discards.has_records = true;
+    }
+
     /// Notes where a restore has found the partition, unless an earlier one has done so. See also
     /// [`Manifest::is_regained`].
     pub fn note_takeover(&mut self, is_regain: bool) {
@@ -249,7 +255,7 @@ impl<'a> ManifestChange<'a> {
     }
 
     /// A change may need thousands of puts in a row, of which a sound store fails a few.
-    async fn put(&self, key: &str, parts: Vec<Bytes>) -> Result<(), StoreError> {
+    pub(crate) async fn put(&self, key: &str, parts: Vec<Bytes>) -> Result<(), StoreError> {
         let attempt = || self.folder.store.put(key, parts.clone(), Precondition::None);
         let is_transient = |error: &StoreError| matches!(error, StoreError::Unavailable(_));
         retry(&self.env.clock, &PUT_PAUSES, is_transient, attempt).await.map(drop)
@@ -345,6 +351,12 @@ impl<'a> ManifestChange<'a> {
     /// For a leader that may lack the markers from which the chunks have taken these outcomes.
     pub fn doubt_open_txns(&mut self) {
         self.manifest.open_txns.iter_mut().for_each(|txn| txn.is_undecided = true);
+    }
+
+    /// See [`Transaction::is_revoked`].
+    pub(crate) fn revoke_outcomes(&mut self) {
+        self.doubt_open_txns();
+        self.manifest.open_txns.iter_mut().for_each(|txn| txn.is_revoked = true);
     }
 
     /// Ends the open transactions whose rest `is_lost`. The markers land together with the note that

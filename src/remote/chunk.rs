@@ -6,7 +6,9 @@ use prost::Message;
 
 use crate::manifest::Transaction;
 use crate::object::{Body, RemoteError, crc_of_key, encode, read_message};
-use ottla_base::common::Offset;
+use ottla_base::common::{CompactSort, Offset};
+use ottla_base::machine::JournalRecord;
+use ottla_protocol::batch::{batches, records};
 
 pub struct Chunk {
     /// The first batch may begin later after a gap, or earlier at the start of a log.
@@ -26,6 +28,25 @@ struct Footer {
 const CRC_STEP_BYTES: usize = 512 << 10;
 
 impl Chunk {
+    /// Passes on the records of a coordinator's journal, apart from the aborted ones.
+    pub fn replay(self, sink: &mut dyn FnMut(&JournalRecord)) {
+        let mut aborts = self.aborted_txns;
+        aborts.compact_sort_by_key(|it| (it.producer_id, it.marker_offset));
+        for (header, batch) in batches(&self.batches).flatten() {
+            let (id, offset) = (header.producer_id.0, header.base_offset);
+            let next_abort = aborts.get(
+                aborts.partition_point(|it| (it.producer_id, it.marker_offset) < (id, offset)),
+            );
+            let is_aborted =
+                next_abort.is_some_and(|it| it.producer_id == id && it.first_offset <= offset);
+            if !header.is_control() && !is_aborted {
+                for record in records(&batch).map_while(Result::ok) {
+                    sink(&JournalRecord { key: record.key, value: record.value });
+                }
+            }
+        }
+    }
+
     pub(crate) async fn into_parts(self, key: &str) -> Vec<Bytes> {
         let mut crc = crc_of_key(key);
         for step in self.batches.chunks(CRC_STEP_BYTES) {
@@ -84,6 +105,7 @@ impl ChunkDownload {
         txns.retain(|it| it.first_offset < self.end_offset);
         txns.sort_by_key(Transaction::key);
         txns.dedup_by_key(|it| it.key());
+        txns.retain(|it| !it.is_revoked);
         Ok(txns)
     }
 }

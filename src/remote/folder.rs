@@ -194,6 +194,7 @@ impl PartitionFolder {
         late_aborts.retain(|it| {
             it.first_offset < chunk.end_offset && it.marker_offset >= chunk.base_offset
         });
+        late_aborts.extend(manifest.open_txns.iter().filter(|it| it.is_revoked));
         Ok(ChunkDownload {
             crc: crc_of_key(&key),
             key,

@@ -5,7 +5,7 @@
 //! - `owner.rs`: the object `cluster`, which says who may write, and the folders of topics.
 //! - `snapshot.rs`: the metadata that a restore needs.
 //! - `manifest.rs`, `chunk.rs`: the objects of a partition. `folder.rs` reads them, and `change.rs`
-//!   changes them.
+//!   changes them. `cut.rs` takes the end off a closed mirror.
 //! - `past.rs`: the earlier states that are kept. `moment.rs` reads them, and `sweep.rs` deletes what
 //!   no state needs.
 //! - `survey.rs`: checking and copying a partition.
@@ -25,6 +25,7 @@
 
 mod change;
 mod chunk;
+mod cut;
 mod folder;
 #[cfg(feature = "testing")]
 pub mod fuzz;

@@ -140,9 +140,22 @@ pub struct Transaction {
     /// A leader that is catching up with the bucket leaves it open.
     #[prost(bool, tag = "6")]
     pub is_whole: bool,
+    /// Its chunks may name an abort that a mirror's cut has taken. If it commits after all, it stays among
+    /// the late aborts with this flag, to overrule those chunks.
+    #[prost(bool, tag = "7")]
+    pub is_revoked: bool,
 }
 
 impl Transaction {
+    pub(crate) fn beginning_with(batch: &BatchHeader) -> Self {
+        Self {
+            producer_id: batch.producer_id.0,
+            producer_epoch: batch.producer_epoch.0.into(),
+            first_offset: batch.base_offset,
+            ..Self::default()
+        }
+    }
+
     /// Whether an aborted transaction lies within `entry`, with its marker.
     pub(crate) fn is_within(&self, entry: &Entry) -> bool {
         entry.base_offset <= self.first_offset && self.marker_offset < entry.end_offset
@@ -351,7 +364,7 @@ impl Manifest {
     /// The transactions whose markers follow [`Self::inherited_end`].
     pub fn aborts_since_restore(&self) -> impl Iterator<Item = &Transaction> {
         let end_offset = self.inherited_end.unwrap_or(self.end_offset);
-        self.late_aborts.iter().filter(move |it| it.marker_offset >= end_offset)
+        self.late_aborts.iter().filter(move |it| it.marker_offset >= end_offset && !it.is_revoked)
     }
 
     /// The batches that abort the open transactions, from the end on.
@@ -371,19 +384,13 @@ impl Manifest {
             Ok(index) if header.is_control() => {
                 let txn = self.open_txns.remove(index);
                 let is_aborted = parse_txn_marker(header, || batch).is_some_and(|it| !it.commit);
-                if txn.is_undecided && is_aborted {
-                    self.late_aborts.push(Transaction { marker_offset: offset, ..txn });
+                if (txn.is_undecided && is_aborted) || txn.is_revoked {
+                    let is_revoked = !is_aborted;
+                    self.late_aborts.push(Transaction { marker_offset: offset, is_revoked, ..txn });
                 }
             }
             Err(index) if header.is_transactional() && !header.is_control() => {
-                let producer_epoch = header.producer_epoch.0.into();
-                let txn = Transaction {
-                    producer_id,
-                    producer_epoch,
-                    first_offset: offset,
-                    ..Transaction::default()
-                };
-                self.open_txns.insert(index, txn);
+                self.open_txns.insert(index, Transaction::beginning_with(header));
             }
             _ => {}
         }

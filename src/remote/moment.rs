@@ -6,6 +6,7 @@ use crate::object::{RemoteError, get_message};
 use crate::owner::{Bucket, Owner};
 use crate::past::{Mark, PastNames, Points};
 use crate::snapshot::METADATA_FOLDER;
+use ottla_base::common::Offset;
 use ottla_config::Moment;
 
 /// A point or a generation that a listing has found, and that can be read without another.
@@ -105,20 +106,30 @@ impl PartitionFolder {
         let Some(mark) = marks.into_iter().find(|it| time_ms < it.until_ms) else {
             return Ok(manifest);
         };
-        let whole_count = manifest.pages.partition_point(|it| it.end_offset <= mark.end_offset);
+        self.drop_entries_from(&mut manifest, mark.end_offset).await?;
+        end_at(manifest, mark).checked(&self.key(MANIFEST_NAME))
+    }
+
+    /// Leaves the entries that begin below `offset`, and no page that reaches beyond it.
+    pub(crate) async fn drop_entries_from(
+        &self,
+        manifest: &mut Manifest,
+        offset: Offset,
+    ) -> Result<(), RemoteError> {
+        let whole_count = manifest.pages.partition_point(|it| it.end_offset <= offset);
         if let Some(page) = manifest.pages.split_off(whole_count).first() {
             let page = self.page(page).await?;
             manifest.chunks.clone_from(&page.chunks);
             manifest.late_aborts.extend(&page.late_aborts);
         }
-        end_at(manifest, mark).checked(&self.key(MANIFEST_NAME))
+        manifest.chunks.retain(|it| it.base_offset < offset);
+        Ok(())
     }
 }
 
-/// No page of `manifest` reaches beyond the mark.
-fn end_at(mut manifest: Manifest, mark: Mark) -> Manifest {
+/// Call this after [`PartitionFolder::drop_entries_from`].
+pub(crate) fn end_at(mut manifest: Manifest, mark: Mark) -> Manifest {
     let Mark { end_offset, size_bytes, max_timestamp, open_txns, .. } = mark;
-    manifest.chunks.retain(|it| it.base_offset < end_offset);
     let surplus_bytes = manifest.size_bytes().saturating_sub(size_bytes);
     // Later records have been merged into this chunk.
     if let Some(last) = manifest.chunks.last_mut().filter(|it| it.end_offset > end_offset) {

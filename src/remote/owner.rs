@@ -15,7 +15,7 @@ use ottla_base::common::{Offset, TopicId};
 use ottla_config::Moment;
 
 const OWNER_KEY: &str = "cluster";
-const TOPICS_FOLDER: &str = "topics/";
+pub(crate) const TOPICS_FOLDER: &str = "topics/";
 
 /// The cluster that may change the bucket. A copy of its disks has the same ids, so what counts is a
 /// random token that it keeps renewing.

@@ -386,7 +386,10 @@ fn topic_records(
     count: i32,
     configs: &[(&str, &str)],
 ) -> Vec<MetadataRecord> {
-    let mut records = vec![TopicRecord { name: name.into(), topic_id: Uuid::from_u128(id) }.into()];
+    let mut records = vec![
+        TopicRecord { name: name.into(), topic_id: Uuid::from_u128(id), ..Default::default() }
+            .into(),
+    ];
     records.extend(configs.iter().map(|(key, value)| config_record(name, key, Some(value))));
     records.extend((0..count).map(|index| partition_record(id, index, 1, &[1])));
     records

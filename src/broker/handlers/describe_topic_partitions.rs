@@ -199,7 +199,10 @@ mod tests {
         let partition =
             |partition_id| PartitionRecord { partition_id, topic_id, ..Default::default() };
         let mut image = Image::default();
-        image.apply(&TopicRecord { name: "a".into(), topic_id }.into(), Position(0));
+        image.apply(
+            &TopicRecord { name: "a".into(), topic_id, ..Default::default() }.into(),
+            Position(0),
+        );
         image.apply(&partition(0).into(), Position(1));
         image.apply(&partition(1).into(), Position(2));
         image

@@ -188,7 +188,7 @@ async fn append(broker: &Broker, requests: &[MirrorAppend]) -> OttlaMirrorRespon
     if !truncations.is_empty() {
         let cuts_schemas = truncations.iter().any(|it| *it.partition.topic == *SCHEMAS_TOPIC);
         // The tool sees from the log's end whether it has to ask again.
-        broker.replicas.follower.truncate(truncations).await;
+        broker.replicas.cut_mirrors(truncations).await;
         if cuts_schemas {
             broker.registry.unload();
         }

@@ -3,9 +3,11 @@
 use super::*;
 use crate::error::MirrorError;
 use MirrorChange::{Close, CutOver, Declare, FailOver};
-use ottla_metadata::{MIRROR_FEATURE, MetadataDelta};
+use ottla_metadata::{MIRROR_FEATURE, MetadataDelta, REMOTE_FEATURE};
 use ottla_protocol::messages::ottla_mirror::{SourcePartition, SourceTopic};
-use ottla_protocol::records::metadata::ConfigRecord;
+use ottla_protocol::records::metadata::{
+    ConfigRecord, FeatureLevelRecord, MetadataRecord, RemoteStateRecord,
+};
 
 fn source(name: &str, id: u128, epochs: &[i32]) -> SourceTopic {
     let partitions = epochs.iter().map(|it| SourcePartition::default().with_leader_epoch(*it));
@@ -13,6 +15,7 @@ fn source(name: &str, id: u128, epochs: &[i32]) -> SourceTopic {
         name: name.into(),
         topic_id: Uuid::from_u128(id << 64),
         partitions: partitions.collect(),
+        replication_factor: 0,
     }
 }
 
@@ -147,7 +150,7 @@ fn a_broker_that_skips_images_tells_a_new_copy_from_a_topic_that_was_closed_agai
 }
 
 #[test]
-fn a_tiered_topic_is_not_closed() {
+fn a_tiered_topic_is_closed_only_when_all_nodes_can_cut_the_bucket() {
     let mut fixture = ControllerFixture::new(1);
     fixture.mirror(Declare, &[0]);
     fixture.mirror(CutOver, &[]);
@@ -161,4 +164,25 @@ fn a_tiered_topic_is_not_closed() {
     .into()]);
     let result = fixture.submit(request(Close, source("t", 1, &[0])));
     assert_eq!(result, Ok(Some(vec![Err(MirrorError::Tiered.into())])));
+    fixture.replay(&[bucket_level(2)]);
+    assert_eq!(fixture.mirror(Close, &[0]), [(1_002, true)]);
+}
+
+fn bucket_level(feature_level: i16) -> MetadataRecord {
+    FeatureLevelRecord { name: REMOTE_FEATURE.into(), feature_level }.into()
+}
+
+#[test]
+fn a_new_copy_does_not_share_the_folder_of_a_deleted_one() {
+    let mut fixture = ControllerFixture::new(1);
+    let claim = RemoteStateRecord { generation: 1, ..Default::default() };
+    fixture.replay(&[bucket_level(2), claim.into()]);
+    fixture.mirror(Declare, &[0]);
+    let old = fixture.image().topic("t").unwrap().clone();
+    let topics = vec![TopicReference { name: Some("t".into()), ..Default::default() }];
+    fixture.submit(DeleteTopicsParams { topics, ..Default::default() });
+    fixture.mirror(Declare, &[0]);
+    let new = fixture.image().topic("t").unwrap();
+    assert!(new.id == old.id && new.folder_id != old.folder_id);
+    assert_eq!(Vec::from_iter(&fixture.image().remote().deleted_topics), [&old.folder_id]);
 }

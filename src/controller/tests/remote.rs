@@ -99,7 +99,11 @@ fn a_restore_takes_several_batches_and_can_be_repeated() {
                 restore_point: vec![point],
                 ..Default::default()
             };
-            [TopicRecord { name: format!("t{index}").into(), topic_id }.into(), partition.into()]
+            [
+                TopicRecord { name: format!("t{index}").into(), topic_id, ..Default::default() }
+                    .into(),
+                partition.into(),
+            ]
         }));
         let mut records = &all[..];
         while !records.is_empty() {

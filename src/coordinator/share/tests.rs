@@ -36,7 +36,10 @@ fn image_with(names: &[&str]) -> Arc<Image> {
             .with_isr(vec![1])
             .with_leader(1)
             .with_leader_epoch(1);
-        for record in [TopicRecord { name: (*name).into(), topic_id }.into(), partition.into()] {
+        for record in [
+            TopicRecord { name: (*name).into(), topic_id, ..Default::default() }.into(),
+            partition.into(),
+        ] {
             image.apply(&record, Position(image.end_offset));
         }
     }

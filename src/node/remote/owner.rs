@@ -396,9 +396,9 @@ impl BucketOwner {
         let Some(claimed) = self.claimed_image().filter(|_| is_same_interval) else {
             return Ok(true);
         };
-        for id in &image.remote().deleted_topics {
-            if claimed.topics().by_id(*id).is_some()
-                && !self.bucket.partitions(*id).await?.is_empty()
+        for id in claimed.folder_ids() {
+            if image.remote().deleted_topics.contains(&id)
+                && !self.bucket.partitions(id).await?.is_empty()
             {
                 return Ok(true);
             }

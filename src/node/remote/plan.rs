@@ -14,7 +14,7 @@ use ottla_config::{BrokerConfig, Moment};
 use ottla_controller::{FEATURES, KRAFT_FEATURE, METADATA_FEATURE, skip_producer_ids};
 use ottla_metadata::{
     ConfigResourceType, Image, MAINTENANCE_KEY, READ_ONLY_GENERATION, REMOTE_STORAGE_KEY,
-    RETIRED_KEY, TopicImage, is_internal_topic,
+    RETIRED_KEY, TopicImage, folder_id_of, is_internal_topic,
 };
 use ottla_protocol::records::metadata::{
     ConfigRecord, FeatureLevelRecord, MetadataRecord, RemoteStateRecord, RemoveTopicRecord,
@@ -87,12 +87,13 @@ impl RestorePlan<'_> {
         for record in records {
             let is_wanted = match &record {
                 MetadataRecord::Topic(it) => {
-                    let is_taken = self.takes_topic(&it.name, TopicId(it.topic_id));
+                    let is_taken = self.takes_topic(&it.name, folder_id_of(it));
                     names.extend(is_taken.then(|| it.name.clone()));
                     is_taken && self.target.topic(&it.name).is_none()
                 }
                 MetadataRecord::Partition(it) => {
-                    self.target.topics().by_id(TopicId(it.topic_id)).is_some()
+                    let topic = self.target.topics().by_id(TopicId(it.topic_id));
+                    topic.is_some_and(|topic| names.contains(&topic.name))
                 }
                 MetadataRecord::Config(it)
                     if it.resource_type == ConfigResourceType::Topic as i8 =>
@@ -131,8 +132,9 @@ impl RestorePlan<'_> {
             && !self.config.remote.restore_discards_local_records
     }
 
+    /// `id` is that of its folder.
     fn takes_topic(&self, name: &str, id: TopicId) -> bool {
-        match (self.kind, self.current.topics().id(name)) {
+        match (self.kind, self.current.topic(name).map(|it| it.folder_id)) {
             // The groups of an opened bucket have gone their own ways since the first start.
             (RestoreKind::Open, Some(_)) => !is_internal_topic(name),
             (_, Some(own_id)) if own_id != id => {
@@ -163,7 +165,8 @@ impl RestorePlan<'_> {
     /// The topics of the cluster that the bucket knows nothing of.
     pub fn surplus_topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         let topics = self.current.topics().iter().filter(|it| !it.is_internal());
-        topics.filter(|it| self.target.topics().by_id(it.id).is_none())
+        let restored = self.target.folder_ids();
+        topics.filter(move |it| !restored.contains(&it.folder_id))
     }
 
     pub fn log_summary(&self, now_ms: i64) {
@@ -313,7 +316,8 @@ impl RestorePlan<'_> {
     fn claim(&self, owner: &Owner) -> RemoteStateRecord {
         let token = Uuid::from_slice(&owner.token).unwrap_or_default();
         let deleted = self.target.remote().deleted_topics.iter();
-        let deleted = deleted.filter(|id| self.current.topics().by_id(**id).is_none());
+        let present = self.current.folder_ids();
+        let deleted = deleted.filter(|id| !present.contains(*id));
         RemoteStateRecord {
             generation: owner.generation,
             confirmed_token: token,

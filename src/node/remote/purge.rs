@@ -83,8 +83,8 @@ impl TopicPurge {
     async fn report_kept_objects(&self) -> Result<(), RemoteError> {
         let mut folders = self.bucket.topics().await?;
         let image = self.apis.committed_metadata.image();
-        let is_known =
-            |id| image.topics().by_id(id).is_some() || image.remote().deleted_topics.contains(&id);
+        let present = image.folder_ids();
+        let is_known = |id| present.contains(&id) || image.remote().deleted_topics.contains(&id);
         folders.retain(|(_, id)| !id.is_some_and(is_known));
         if image.remote().generation > 1
             && let Some(generation) = self.bucket.generation_numbers().await?.first()

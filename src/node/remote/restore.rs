@@ -228,8 +228,8 @@ impl<'r> Restore<'r> {
             };
         let mut outgoing = Image::default();
         records.iter().for_each(|it| outgoing.apply_record(it));
-        let others =
-            outgoing.topics().iter().filter(|it| plan.target.topics().by_id(it.id).is_none());
+        let restored = plan.target.folder_ids();
+        let others = outgoing.topics().iter().filter(|it| !restored.contains(&it.folder_id));
         let others = Vec::from_iter(others.cloned());
         let (plan, sources) = (&*plan, self.list_sources(&others).await?);
         let keeping = self.for_each(&sources, |source| {
@@ -325,17 +325,17 @@ impl<'r> Restore<'r> {
 
     async fn list_partitions(self, topic: &TopicImage) -> Result<Vec<Source<'_>>, BucketError> {
         let count_max = i64::from(topic.partition_count()) + PARTITIONS_MAX;
-        let indexes = self.bucket.partitions(topic.id).await?.into_iter();
+        let indexes = self.bucket.partitions(topic.folder_id).await?.into_iter();
         let folders = BTreeSet::from_iter(indexes.filter(|it| i64::from(*it) < count_max));
         let (mut count, moment) =
             (topic.partition_count(), self.apis.config.load().remote.moment());
         // Partitions may have been added and uploaded since the snapshot.
         for &index in folders.range(count..).rev() {
-            let has_records = match self.bucket.partition(topic.id, index).manifest_at(moment).await
-            {
-                Err(error) if error.is_loss() => true,
-                state => state?.end_offset > 0,
-            };
+            let has_records =
+                match self.bucket.partition(topic.folder_id, index).manifest_at(moment).await {
+                    Err(error) if error.is_loss() => true,
+                    state => state?.end_offset > 0,
+                };
             if has_records {
                 count = index + 1;
                 break;

@@ -3,15 +3,13 @@
 use std::collections::BTreeMap;
 
 use super::plan::RestorePlan;
-use ottla_base::common::{
-    CompactSort, LeaderEpoch, Offset, ProducerId, TopicPartition, TransactionalId,
-};
+use ottla_base::common::{LeaderEpoch, Offset, ProducerId, TopicPartition, TransactionalId};
 use ottla_base::machine::JournalRecord;
 use ottla_coordinator::PositionRewind;
 use ottla_coordinator::txn::TxnRewind;
 use ottla_metadata::TXN_TOPIC;
-use ottla_protocol::batch::{BatchBuilder, batches, records};
-use ottla_remote::{Chunk, Manifest, ManifestChange, PartitionFolder, RemoteError, Transaction};
+use ottla_protocol::batch::BatchBuilder;
+use ottla_remote::{Manifest, ManifestChange, PartitionFolder, RemoteError, Transaction};
 
 /// The appended records go into chunks of about this size.
 const CHUNK_BYTES: usize = 4 << 20;
@@ -114,7 +112,7 @@ impl ShardRewind<'_> {
         while let Some((entry, _)) = self.folder.known_chunk(manifest, offset) {
             match self.folder.read_at(manifest, offset).await {
                 Err(error) if error.is_loss() && self.plan.config.remote.skips_lost_records => {}
-                chunk => replay_chunk(chunk?, sink),
+                chunk => chunk?.replay(sink),
             }
             // The read has brought the page that `entry` may have stood for.
             offset = self.folder.known_chunk(manifest, offset).map_or(entry, |it| it.0).end_offset;
@@ -141,22 +139,5 @@ impl ShardRewind<'_> {
         }
         change.append(chunk.into()).await?;
         change.commit().await.map(drop)
-    }
-}
-
-fn replay_chunk(chunk: Chunk, sink: &mut dyn FnMut(&JournalRecord)) {
-    let mut aborts = chunk.aborted_txns;
-    aborts.compact_sort_by_key(|it| (it.producer_id, it.marker_offset));
-    for (header, batch) in batches(&chunk.batches).flatten() {
-        let (id, offset) = (header.producer_id.0, header.base_offset);
-        let next_abort = aborts
-            .get(aborts.partition_point(|it| (it.producer_id, it.marker_offset) < (id, offset)));
-        let is_aborted =
-            next_abort.is_some_and(|it| it.producer_id == id && it.first_offset <= offset);
-        if !header.is_control() && !is_aborted {
-            for record in records(&batch).map_while(Result::ok) {
-                sink(&JournalRecord { key: record.key, value: record.value });
-            }
-        }
     }
 }

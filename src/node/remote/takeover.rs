@@ -76,7 +76,7 @@ pub(super) struct Takeover<'a> {
 
 impl Takeover<'_> {
     fn folder(self) -> PartitionFolder {
-        self.restore.bucket.partition(self.source.topic.id, self.source.index)
+        self.restore.bucket.partition(self.source.topic.folder_id, self.source.index)
     }
 
     /// Looks for lost objects, and changes nothing. Older disks may have the records of lost chunks, and
@@ -149,7 +149,8 @@ impl Takeover<'_> {
             plan.kind == RestoreKind::Regain && !plan.config.remote.restore_discards_local_records;
         change.note_takeover(keeps_local_records && !topic.is_internal());
         if is_lost {
-            change.abort_open_txns(|_| true).await?;
+            // The source of a closed mirror sends the markers, or else its opening writes them.
+            change.abort_open_txns(if topic.is_closed() { |_| false } else { |_| true }).await?;
         } else if self.is_left_out() {
             change.begin_anew(0, Compaction::default()).await?;
         }

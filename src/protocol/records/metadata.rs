@@ -182,10 +182,12 @@ messages! {
         broker_epoch: int64, "0+";
     }
 
-    /// A topic was created; its partitions follow.
+    /// A topic was created; its partitions follow. `folder_id` is Ottla's own field. Unless it is nil, it
+    /// names the topic's folder in the bucket.
     struct TopicRecord "0" flexible "0+" {
         name: text, "0+";
         topic_id: uuid, "0+";
+        folder_id: uuid, "0+", tag 20000;
     }
 
     /// A partition was created, or is restated. `mirror` and `restore_point` are Ottla's own fields,
@@ -466,6 +468,7 @@ mod tests {
         let record = MetadataRecord::from(TopicRecord {
             name: "orders".into(),
             topic_id: Uuid::from_u128(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10),
+            ..TopicRecord::default()
         });
         let mut expected = vec![1, 2, 0, 7];
         expected.extend_from_slice(b"orders");

@@ -18,7 +18,8 @@ const DIRS: [&str; 2] = ["/a", "/b"];
 /// Broker 1 with a replica of the compacted partition `t-0`, whose replicas are 1, 2 and 3.
 fn start(files: Files, dirs: &[&str], leader: i32, isr: &[i32]) -> TestNode {
     let mut node = TestNode::with_dirs(files, dirs);
-    let topic = TopicRecord { name: "t".into(), topic_id: uuid::Uuid::from_u128(1) };
+    let topic =
+        TopicRecord { name: "t".into(), topic_id: uuid::Uuid::from_u128(1), ..Default::default() };
     node.apply([
         MetadataRecord::Topic(topic),
         config_record("t", "cleanup.policy", Some("compact")),

@@ -105,7 +105,8 @@ async fn parked(session: Session, replicas: &[i32]) -> (TestNode, Session) {
 
 async fn opened(mut session: Session, replicas: &[i32]) -> (TestNode, Session) {
     let mut node = TestNode::new();
-    let topic = TopicRecord { name: "t".into(), topic_id: Uuid::from_u128(1) };
+    let topic =
+        TopicRecord { name: "t".into(), topic_id: Uuid::from_u128(1), ..Default::default() };
     let partitions = (0..PARTITIONS).map(|index| partition_record(1, index, 1, replicas));
     node.apply([MetadataRecord::Topic(topic)].into_iter().chain(partitions));
     session.fetch(&node, &Vec::from_iter((0..PARTITIONS).map(|index| (index, 0)))).await;

@@ -424,7 +424,11 @@ async fn the_mover_looks_again_at_a_sole_replica_that_gets_a_second_one() {
 
 pub(super) fn topic_record() -> MetadataRecord {
     let topic_id = Uuid::from_u128(1);
-    let record = ottla_protocol::records::metadata::TopicRecord { name: "t".into(), topic_id };
+    let record = ottla_protocol::records::metadata::TopicRecord {
+        name: "t".into(),
+        topic_id,
+        ..Default::default()
+    };
     MetadataRecord::Topic(record)
 }
 

@@ -98,11 +98,10 @@ fn plan_divergence(log: &Log, offset: Offset, standing: Standing) -> CutPlan {
     // The next leader of a mirror copies again what the last one had not committed.
     let comes_back = standing.is_closed && !standing.is_elected && !is_committed;
     let sequel = if comes_back { Sequel::of_same_log(0) } else { Sequel::NONE };
-    let loses_keys = log.as_copy().below(offset).completeness(sequel).is_lacking();
     // A damaged replica's high watermark has sunk with its log.
     let is_kept = is_committed || log.damaged_from().is_some();
     let cause = if is_kept { CutCause::Committed } else { CutCause::Unconfirmed };
-    if !loses_keys {
+    if !loses_keys(log, offset, sequel) {
         return CutPlan { cut: cut_end(log, offset, cause), damaged_from: log.damaged_from() };
     }
     if standing.is_elected {
@@ -113,6 +112,10 @@ fn plan_divergence(log: &Log, offset: Offset, standing: Standing) -> CutPlan {
         };
     }
     CutPlan { cut: cut_end(log, offset, cause), damaged_from: Some(log.segment_base_for(0)) }
+}
+
+fn loses_keys(log: &Log, offset: Offset, sequel: Sequel) -> bool {
+    log.as_copy().below(offset).completeness(sequel).is_lacking()
 }
 
 /// If this log does not have the source's epoch, it is cut to the end of the one before, and the next
@@ -134,6 +137,24 @@ fn cut_end(log: &Log, offset: Offset, cause: CutCause) -> Cut {
 }
 
 impl Partition {
+    /// From where an elected replica gives up its records for a divergence, whether they are evicted or not.
+    /// Returns `None` for any other `truncation`, or if the replica has left `position`.
+    pub(crate) fn find_divergence(
+        &self,
+        position: FetchPosition,
+        truncation: &Truncation,
+    ) -> Option<Offset> {
+        self.with_state(|state, _| {
+            let log = log_at(state, position)?;
+            let offset = match *truncation {
+                Truncation::Diverged { epoch, end_offset } => shared_end(log, epoch, end_offset),
+                Truncation::DivergedAt(offset) => offset,
+                Truncation::Refetch(_) | Truncation::Skip(_) => return None,
+            };
+            Some(if loses_keys(log, offset, Sequel::NONE) { 0 } else { offset })
+        })
+    }
+
     /// Takes one step of a cut, unless the replica has left `position`. Blocks on the disk.
     pub(crate) fn truncate(
         &self,

@@ -97,6 +97,18 @@ pub(super) fn update_mirror_state(state: &mut PartitionState) {
     }
 }
 
+pub(super) fn is_opening(state: &PartitionState) -> bool {
+    matches!(state.mirror(), Some(MirrorState::Opening(_)))
+}
+
+/// See [`super::TierStatus::source_end`].
+pub(super) fn source_end(state: &PartitionState) -> Option<Offset> {
+    match state.mirror() {
+        Some(MirrorState::Closed(Some(ToolReport { source_end: Some(end), .. }))) => Some(*end),
+        _ => state.role().partition.is_closed().then_some(Offset::MAX),
+    }
+}
+
 /// How far a follower may have a copied epoch whose successor's first batch is at `next_start`. The
 /// source may have been cut anywhere in a gap before that batch, so no record in the gap may stay.
 #[cold]
@@ -112,6 +124,11 @@ impl Partition {
     /// Whether the partition is or was a copy. This does not take the lock.
     pub(crate) fn has_mirror(&self) -> bool {
         lock(&self.registration).as_ref().is_some_and(|it| it.mirror.is_some())
+    }
+
+    /// Whether it takes records only from its source. This does not take the lock.
+    pub(crate) fn is_closed(&self) -> bool {
+        lock(&self.registration).as_ref().is_some_and(|it| it.is_closed())
     }
 
     /// See [`super::LogPolicy::recopy_offset`].

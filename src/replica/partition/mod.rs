@@ -121,6 +121,8 @@ pub type SharedLogConfig = Arc<ArcSwap<LogConfig>>;
 pub struct Partition {
     pub topic: TopicName,
     pub topic_id: TopicId,
+    /// See [`ottla_metadata::TopicImage::folder_id`].
+    pub(crate) folder_id: TopicId,
     pub index: i32,
     broker_id: BrokerId,
     /// The index of the log directory. It is only changed under the lock.
@@ -181,6 +183,7 @@ impl Partition {
     pub(crate) fn new(
         name: TopicPartition,
         topic_id: TopicId,
+        folder_id: TopicId,
         broker_id: BrokerId,
         config: Arc<ArcSwap<TopicConfig>>,
         logs: PartitionLogs,
@@ -188,6 +191,7 @@ impl Partition {
         Self {
             topic: name.topic,
             topic_id,
+            folder_id,
             index: name.partition,
             broker_id,
             dir_index: AtomicUsize::new(logs.dir_index),

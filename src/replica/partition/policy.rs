@@ -237,7 +237,7 @@ impl LogPolicy {
     ) -> PurgeLimit {
         if !out_of_sync.is_empty() {
             PurgeLimit { end_offset: 0, wait: Some(PurgeWait::Replicas(out_of_sync)) }
-        } else if self.refill == Refill::Download && self.writer != Writer::Source {
+        } else if self.refill == Refill::Download {
             PurgeLimit { end_offset: uploaded_end, wait: Some(PurgeWait::Bucket) }
         } else {
             PurgeLimit { end_offset: Offset::MAX, wait: None }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::Partition;
 use super::follow::{FetchPosition, fetch_position};
+use super::mirror::{is_opening, source_end};
 use super::policy::UploadTerms;
 use super::read::{FetchReader, PartitionReadParams};
 use super::retention::Retention;
@@ -40,7 +41,7 @@ struct Lead {
 /// Whether `log` lacks records that the bucket had when the cluster was restored.
 pub(super) fn is_behind_restore(log: Option<&Log>, role: &ReplicaRole) -> bool {
     let point = role.partition.restore_point.as_ref().filter(|it| it.end_offset > 0);
-    point.filter(|_| !role.partition.is_closed()).is_some_and(|point| {
+    point.is_some_and(|point| {
         let last_epoch = (point.last_epoch >= 0).then_some(LeaderEpoch(point.last_epoch));
         !log.is_some_and(|log| {
             log.last_epoch() >= Some(LeaderEpoch(point.next_epoch))
@@ -79,7 +80,7 @@ pub struct Term {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BucketDuty {
-    /// The leader of a closed mirror has this too, because its source may still cut the log.
+    /// The leader of an opened mirror has this too, until it has aborted the copied transactions.
     Follow,
     Lead,
     Reconcile,
@@ -93,7 +94,7 @@ fn term_of(state: &PartitionState, config: &TopicConfig) -> Option<Term> {
         BucketDuty::Reconcile
     } else if config.bucket_use == BucketUse::ReadOnly {
         BucketDuty::Read
-    } else if state.is_leader() && state.mirror().is_none() {
+    } else if state.is_leader() && !is_opening(state) {
         BucketDuty::Lead
     } else {
         BucketDuty::Follow
@@ -124,6 +125,8 @@ pub struct TierStatus {
     pub is_corrupt: bool,
     /// See [`ReplicaRole::copied_epochs_end`].
     pub copied_epochs_end: LeaderEpoch,
+    /// Only a closed mirror has this. It is the highest offset while the tool has not told it.
+    pub source_end: Option<Offset>,
 }
 
 fn backed_up_compaction(log: &Log, config: &TopicConfig) -> Option<Compaction> {
@@ -165,8 +168,7 @@ impl Partition {
                     && log.last_epoch() <= Some(lead.epoch)
                     && log.damaged_from().is_none()
                     && !state.is_reconciling()
-                    && !state.role().partition.is_closed()
-                    && state.mirror().is_none();
+                    && !is_opening(state);
             term_of(state, &config).filter(|_| is_unfinished).zip(Some(lead.epoch))
         })
     }
@@ -235,7 +237,7 @@ impl Partition {
             let policy = state.policy(&config);
             let has_retention_check = state.tier.expiry_ms.is_some();
             let copied_epochs_end = state.role().copied_epochs_end();
-            let high_watermark = state.high_watermark();
+            let (high_watermark, source_end) = (state.high_watermark(), source_end(state));
             let log = state.log_mut().expect("a term has a log");
             let stable_offset = last_stable_offset(log, high_watermark);
             let limits = policy.bucket_limits(log, stable_offset, high_watermark, terms)?;
@@ -250,6 +252,7 @@ impl Partition {
                 uploadable_end: limits.uploadable_end,
                 evictable_end: limits.evictable_end,
                 copied_epochs_end,
+                source_end,
                 active_base: log.active_base_offset(),
                 is_adopted: log.history().is_some(),
                 has_retention_check: has_retention_check && log.has_evicted_records(),

@@ -12,7 +12,7 @@ use ottla_base::common::{LeaderEpoch, Offset, RetryBackoff};
 use ottla_base::reached;
 use ottla_config::BucketMode;
 use ottla_metadata::{REMOTE_FEATURE, TXN_TOPIC};
-use ottla_remote::{BucketFormat, Cleanup, Manifest, ManifestChange, Stamp};
+use ottla_remote::{BucketFormat, Manifest, ManifestChange, Stamp};
 use ottla_storage::{History, Log};
 
 const FLUSH_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -34,7 +34,9 @@ impl RemoteStorage {
     }
 
     pub(super) fn upload_terms(&self, partition: &Partition, urgency: Urgency) -> UploadTerms {
+        let waits_for_upgrade = partition.is_closed() && !self.metadata.image().uploads_mirrors();
         let reach = match self.format() {
+            _ if waits_for_upgrade => UploadReach::Nothing,
             BucketFormat::CommittedRecords => UploadReach::HighWatermark,
             // An earlier release would restore these records as they are, and confirm lost commits.
             BucketFormat::StableRecords if *partition.topic == *TXN_TOPIC => UploadReach::Nothing,
@@ -89,9 +91,7 @@ impl Job<'_> {
             }
             _ => log.term.leader_epoch,
         };
-        let stamp = Stamp { generation, leader_epoch: leader_epoch.0 };
-        let change = ManifestChange::begin(&log.folder, &storage.env, stamp).await?;
-        let mut change = change.in_format(storage.format()).with_points(storage.ownership.points());
+        let mut change = self.begin_change(generation, leader_epoch).await?;
         if log.term.duty == BucketDuty::Reconcile {
             return self.reconcile(change).await;
         }
@@ -101,6 +101,7 @@ impl Job<'_> {
         self.check_regain(change.landed()).await?;
         self.inherit_lag(change.landed()).await?;
         self.replace_backup_of_cut_mirror(&mut change).await?;
+        self.follow_bucket_of_cut_mirror(change.landed()).await?;
         self.check_agreement(change.landed()).await?;
         self.adopt(change.landed()).await?;
         if let Urgency::Shutdown(_) = self.urgency {
@@ -112,45 +113,23 @@ impl Job<'_> {
         result
     }
 
+    pub(super) async fn begin_change(
+        &self,
+        generation: i64,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<ManifestChange<'_>, TierError> {
+        let Self { storage, log, .. } = self;
+        let stamp = Stamp { generation, leader_epoch: leader_epoch.0 };
+        let change = ManifestChange::begin(&log.folder, &storage.env, stamp).await?;
+        Ok(change.in_format(storage.format()).with_points(storage.ownership.points()))
+    }
+
     pub(super) async fn status(&self) -> Result<TierStatus, TierError> {
         let (partition, term) = (self.log.partition.clone(), self.log.term);
         let terms = self.storage.upload_terms(&partition, self.urgency);
         let status =
             self.storage.on_disk(partition.dir_index(), move || partition.tier_status(term, terms));
         status.await?.ok_or(TierError::Postponed)
-    }
-
-    /// A topic that has been a mirror since its last upload may have been cut back to its source.
-    pub(super) async fn was_mirror_since(&self, manifest: &Manifest) -> Result<bool, TierError> {
-        Ok(self.log.partition.has_mirror()
-            && self.status().await?.copied_epochs_end.0 > manifest.stamp.leader_epoch)
-    }
-
-    async fn replace_backup_of_cut_mirror(
-        &self,
-        change: &mut ManifestChange<'_>,
-    ) -> Result<(), TierError> {
-        let (partition, manifest) = (&self.log.partition, change.landed().clone());
-        if self.log.mode() != BucketMode::Backup || !self.was_mirror_since(&manifest).await? {
-            return Ok(());
-        }
-        let start = self.storage.with_log(self.log, move |log, _| {
-            let is_replaced =
-                manifest.last_epoch().is_some_and(|it| log.lacks_epoch_of(manifest.end_offset, it));
-            Ok((is_replaced || !continues(log, &manifest)).then(|| log.start_offset()))
-        });
-        if let Some(start_offset) = start.await? {
-            // The old backup stays until the new one is whole.
-            let status = self.status().await?;
-            if status.uploadable_end < status.end_offset.min(change.landed().end_offset) {
-                return Err(TierError::Postponed);
-            }
-            change.begin_anew(start_offset, Default::default()).await?;
-            self.upload_all_or_nothing(change, status).await?;
-            change.note_cleanup(Cleanup::of(&partition.config()));
-            change.commit().await?;
-        }
-        Ok(())
     }
 
     async fn check_agreement(&self, manifest: &Arc<Manifest>) -> Result<(), TierError> {

@@ -4,6 +4,7 @@
 //!   with work. A job reads the manifest, and evicts what that covers.
 //! - A leader's job also applies retention and uploads (`upload.rs`, `compacted.rs`). After an unclean
 //!   election or a restore, it first makes the log continue the bucket (`reconcile.rs`, `stand_in.rs`).
+//! - `mirror.rs` follows the cuts that a closed mirror's source asks for.
 //! - `regain.rs` keeps the records of older disks that the bucket would take away.
 //! - `sweep.rs` compares the manifest with the folder.
 //! - `shutdown.rs` uploads the rest when the broker stops, even after it has handed its partitions over.
@@ -25,6 +26,7 @@ mod download;
 mod gauges;
 mod job;
 mod lag;
+mod mirror;
 mod ownership;
 mod reads;
 mod reconcile;
@@ -252,7 +254,7 @@ impl RemoteStorage {
             partition: partition.clone(),
             term,
             generation,
-            folder: self.bucket.partition(key.0, key.1),
+            folder: self.bucket.partition(partition.folder_id, partition.index),
             manifest: Mutex::default(),
             progress: Mutex::new(Progress::new(self.env.clock.now())),
             turn: previous.map(|it| it.turn.clone()).unwrap_or_default(),

@@ -132,7 +132,7 @@ impl Job<'_> {
             result => result?,
         }
         let compared = manifest.clone();
-        let may_be_cut = self.was_mirror_since(&manifest).await?;
+        let may_be_cut = self.may_have_been_cut(&manifest).await?;
         let is_newer = storage.with_log(log, move |log, stable_offset| {
             let is_cut = may_be_cut && contradicts(log, stable_offset, &compared);
             Ok(is_cut || has_outlived(log, &compared))
@@ -151,6 +151,10 @@ impl Job<'_> {
             txn.is_whole || (txn.is_undecided && is_live)
         });
         let hole = if is_backed_up { self.find_hole(&mut change).await? } else { None };
+        // Its source sends the rest of each.
+        if log.partition.is_closed() {
+            change.note_whole_txns(|_| true);
+        }
         let compared = change.manifest().clone();
         let comparison = storage.with_log(log, move |log, _| {
             Ok((continues(log, &compared), deleted_end(log, &compared)))

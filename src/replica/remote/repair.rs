@@ -29,7 +29,7 @@ impl RemoteStorage {
     ) -> Result<ReplicaRecords, TierError> {
         // Another owner may have uploaded other records under the same offsets and epochs.
         self.ownership.check().await?;
-        let folder = self.bucket.partition(partition.topic_id, partition.index);
+        let folder = self.bucket.partition(partition.folder_id, partition.index);
         let manifest = folder.manifest().await?;
         let Some(entry) = folder.find_chunk(&manifest, offset, i64::MIN).await? else {
             return Ok(ReplicaRecords::default());

@@ -16,6 +16,8 @@ use ottla_storage::DiskError;
 
 const TICK_MIN: Duration = Duration::from_millis(10);
 const TICK_MAX: Duration = Duration::from_secs(1);
+/// One skips to the bucket's end, and the next leads.
+const RECONCILING_TERMS_MAX: usize = 2;
 pub(super) const SWEEP_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Clone, Copy)]
@@ -150,15 +152,21 @@ impl RemoteStorage {
                 let storage = self.clone();
                 self.spawn(async move {
                     storage.run_job(&log, urgency).await;
-                    // A cut ends the term, and the partition serves only after the next job.
-                    if log.term.duty == BucketDuty::Reconcile
-                        && let Some(next) = storage.next_reconciling_log(&log).await
-                    {
-                        storage.run_job(&next, urgency).await;
+                    if log.term.duty == BucketDuty::Reconcile {
+                        storage.reconcile_after(log, urgency).await;
                     }
                     drop(turn);
                 });
             }
+        }
+    }
+
+    /// A cut ends the term of `log`, and the partition serves only after the jobs of the next ones.
+    pub(super) async fn reconcile_after(&self, mut log: Arc<RemoteLog>, urgency: Urgency) {
+        for _ in 0..RECONCILING_TERMS_MAX {
+            let Some(next) = self.next_reconciling_log(&log).await else { return };
+            self.run_job(&next, urgency).await;
+            log = next;
         }
     }
 
@@ -295,7 +303,7 @@ impl RemoteStorage {
         result.inspect_err(|error| self.report_failure(log, error)).is_ok()
     }
 
-    fn report_failure(&self, log: &RemoteLog, error: &TierError) {
+    pub(super) fn report_failure(&self, log: &RemoteLog, error: &TierError) {
         match error {
             TierError::Postponed => return,
             TierError::Disk(error) => self.handle_disk_error(log, error),

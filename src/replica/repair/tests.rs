@@ -31,7 +31,8 @@ impl Leader {
     /// Three records, of which the second is corrupt, and `committed` are committed.
     async fn new(replicas: &[i32], committed: Offset) -> Self {
         let mut node = TestNode::new();
-        let topic = TopicRecord { name: "t".into(), topic_id: Uuid::from_u128(1) };
+        let topic =
+            TopicRecord { name: "t".into(), topic_id: Uuid::from_u128(1), ..Default::default() };
         node.apply([MetadataRecord::Topic(topic), partition_record(1, 0, 1, replicas)]);
         for _ in 0..3 {
             let params = node.produce_params(1, vec![(0, batch(&["v"]))]);

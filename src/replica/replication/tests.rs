@@ -40,7 +40,8 @@ pub(super) fn add_replica(
     isr: &[i32],
     configs: &[(&str, &str)],
 ) -> TestNode {
-    let topic = TopicRecord { name: "t".into(), topic_id: Uuid::from_u128(1) };
+    let topic =
+        TopicRecord { name: "t".into(), topic_id: Uuid::from_u128(1), ..Default::default() };
     let mut records =
         vec![MetadataRecord::Topic(topic), partition_record(1, 0, leader, &[1, 2, 3])];
     records.extend(configs.iter().map(|(key, value)| config_record("t", key, Some(value))));

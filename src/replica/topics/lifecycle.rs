@@ -288,7 +288,7 @@ impl ReplicaLifecycle {
     fn new_topic_entry(&self, topic: &TopicImage, image: &Image) -> Arc<Topic> {
         let config = self.resolve_config(&topic.name, image, &[]);
         let counters = TopicCounters::new(&self.metrics, &topic.name);
-        Arc::new(Topic::new(topic.name.clone(), topic.id, config, counters))
+        Arc::new(Topic::new(topic, config, counters))
     }
 
     fn delete_topic(&self, topic: &Topic) {
@@ -462,7 +462,15 @@ impl ReplicaLifecycle {
         if logs.future.is_some() {
             self.log_dirs.notify_placement_changed();
         }
-        Arc::new(Partition::new(claim.name, topic.id, self.broker_id, topic.shared_config(), logs))
+        let config = topic.shared_config();
+        Arc::new(Partition::new(
+            claim.name,
+            topic.id,
+            topic.folder_id,
+            self.broker_id,
+            config,
+            logs,
+        ))
     }
 
     fn claim<'a>(

@@ -11,12 +11,15 @@ use crate::partition::{Partition, SharedLogConfig};
 use ottla_base::common::{BrokerId, LeaderEpoch, LocalArc, ShardedCounter, TopicId, TopicName};
 use ottla_base::telemetry::{Metrics, TopicCounter};
 use ottla_config::TopicConfig;
+use ottla_metadata::TopicImage;
 use ottla_protocol::batch::CheckedBatch;
 
 /// A topic in the metadata image. Requests read it without taking a lock.
 pub struct Topic {
     pub name: TopicName,
     pub id: TopicId,
+    /// See [`TopicImage::folder_id`].
+    pub(crate) folder_id: TopicId,
     pub is_internal: bool,
     config: Arc<ArcSwap<TopicConfig>>,
     /// The part of `config` that the logs of all partitions share.
@@ -65,18 +68,14 @@ impl TopicCounters {
 }
 
 impl Topic {
-    pub(super) fn new(
-        name: TopicName,
-        id: TopicId,
-        config: TopicConfig,
-        counters: TopicCounters,
-    ) -> Self {
-        let is_internal = ottla_metadata::is_internal_topic(&name);
+    pub(super) fn new(image: &TopicImage, config: TopicConfig, counters: TopicCounters) -> Self {
+        let is_internal = image.is_internal();
         let log_config = Arc::new(ArcSwap::from_pointee(to_log_config(&config)));
         let config = Arc::new(ArcSwap::from_pointee(config));
         Self {
-            name,
-            id,
+            name: image.name.clone(),
+            id: image.id,
+            folder_id: image.folder_id,
             is_internal,
             config,
             log_config,

@@ -9,6 +9,7 @@ use super::{REQUESTS_MAX, Site};
 use crate::{ToolError, ToolResult};
 use ottla_base::common::{TopicId, format_uuid};
 use ottla_config::Moment;
+use ottla_metadata::folder_id_of;
 use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_remote::{KeptState, PartitionFolder, SnapshotFolder};
 
@@ -25,6 +26,7 @@ pub enum TopicState {
 }
 
 pub struct StoredTopic {
+    /// That of its folder.
     pub id: TopicId,
     pub name: String,
     pub state: TopicState,
@@ -36,10 +38,10 @@ impl StoredTopic {
     }
 }
 
-/// The names of the topics among `records`.
+/// The names of the topics among `records`, by the ids of their folders.
 pub fn topic_names(records: &[MetadataRecord]) -> BTreeMap<TopicId, String> {
     let topics = records.iter().filter_map(|record| match record {
-        MetadataRecord::Topic(it) => Some((TopicId(it.topic_id), it.name.to_string())),
+        MetadataRecord::Topic(it) => Some((folder_id_of(it), it.name.to_string())),
         _ => None,
     });
     topics.collect()

@@ -202,5 +202,6 @@ pub fn declaration_of(
         leader_epoch: it.leader_epoch,
         synced_ms: synced_ms(&TopicPartition::new(name, it.partition_index)),
     });
-    SourceTopic { name: name.into(), topic_id: topic.topic_id, partitions: partitions.collect() }
+    let declaration = SourceTopic::default().with_name(name.into()).with_topic_id(topic.topic_id);
+    declaration.with_partitions(partitions.collect())
 }

@@ -297,7 +297,9 @@ impl Fetcher {
         }
         let is_cut = append.cut_offset >= 0 || append.restart_offset >= 0;
         if is_cut && end_offset == append.end_offset {
-            self.take_step(key, Err("The target has put off a cut. Is its disk full?".to_owned()));
+            let reason =
+                "The target has put off a cut. Is its disk full, or its bucket slow or away?";
+            self.take_step(key, Err(reason.to_owned()));
         } else if cursor.is_empty() && end_offset < copy.wanted.start {
             self.appends.insert(key, cursor.report().with_restart_offset(copy.wanted.start));
         } else if cursor.is_complete() {

@@ -102,7 +102,7 @@ pub fn topic_records(name: &str, id: u128, brokers: &[i32]) -> Vec<MetadataRecor
         };
         partition.into()
     });
-    let topic = records::TopicRecord { name: name.into(), topic_id };
+    let topic = records::TopicRecord { name: name.into(), topic_id, ..Default::default() };
     std::iter::once(topic.into()).chain(partitions).collect()
 }
 

@@ -86,7 +86,7 @@ impl TxnCoordinatorFixture {
         let txns =
             TxnCoordinator::new(env.clone(), BrokerId(1), config, journals, producer_ids, writer);
         let topic_id = uuid::Uuid::from_u128(1);
-        let topic = TopicRecord { name: TXN_TOPIC.into(), topic_id };
+        let topic = TopicRecord { name: TXN_TOPIC.into(), topic_id, ..Default::default() };
         let partition = PartitionRecord {
             partition_id: 0,
             topic_id,

@@ -75,7 +75,7 @@ mod tests {
         };
         vec![
             RegisterBrokerRecord { broker_id: 1, log_dirs, ..Default::default() }.into(),
-            TopicRecord { name: "t".into(), topic_id }.into(),
+            TopicRecord { name: "t".into(), topic_id, ..Default::default() }.into(),
             partition(0, Vec::new()).into(),
             partition(1, Vec::new()).into(),
             partition(2, vec![Uuid::from_u128(1)]).into(),

@@ -18,7 +18,7 @@ fn broker(id: i32) -> Vec<u8> {
 
 fn topic(name: &str, id: u128) -> Vec<u8> {
     let topic_id = uuid::Uuid::from_u128(id);
-    encode(TopicRecord { name: name.into(), topic_id }.into())
+    encode(TopicRecord { name: name.into(), topic_id, ..Default::default() }.into())
 }
 
 fn feature(name: &str, feature_level: i16) -> Vec<u8> {

@@ -2,6 +2,7 @@
 
 mod backup;
 mod damage;
+mod mirror;
 mod points;
 mod reads;
 mod refill;

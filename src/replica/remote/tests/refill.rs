@@ -1,15 +1,14 @@
 //! A repair from the backup leaves no less to read than there was, and no more than was not deleted.
 
 use super::backup::{lose_segment, mixed_setup, setup};
+use super::mirror::closed;
 use super::*;
 use crate::{
     FollowerStep, LeaderRecords, MirrorAppendParams, PendingTruncation, Reliance, Truncation,
 };
 use ottla_base::common::LeaderEpoch;
 use ottla_metadata::LOST_DIRECTORY_ID;
-use ottla_protocol::records::metadata::{
-    MetadataRecord, PartitionChangeRecord, PartitionMirror, RestorePoint,
-};
+use ottla_protocol::records::metadata::{MetadataRecord, PartitionChangeRecord, RestorePoint};
 use uuid::Uuid;
 
 impl TieredNode {
@@ -230,16 +229,6 @@ async fn segments_that_vanish_with_their_indexes_after_a_crash_come_back() {
         assert_eq!(it.settle().await[0], 0);
         assert_eq!(it.read(0).await, "bcdefghiajkl", "{offsets:?}");
     }
-}
-
-async fn closed(mut it: TieredNode) -> TieredNode {
-    let mut record = partition_record(1, 0, 1, &[1]);
-    if let MetadataRecord::Partition(it) = &mut record {
-        it.leader_epoch = 1;
-        it.mirror.push(PartitionMirror::default());
-    }
-    it.setup.records.push(record);
-    it.restart(|_| {}).await
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,7 +6,7 @@ use ottla_config::BucketUse;
 
 impl TieredNode {
     /// The producers whose records a consumer is told to skip, as it reads committed records at `offset`.
-    async fn aborted_producers_at(&self, offset: Offset) -> Vec<i64> {
+    pub(super) async fn aborted_producers_at(&self, offset: Offset) -> Vec<i64> {
         for _ in 0..30 {
             let params = FetchParams { max_bytes: 1, ..self.params(&[offset]) };
             let result = self.node.replicas.reader.fetch(params).await.partitions.remove(0).result;

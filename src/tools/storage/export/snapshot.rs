@@ -57,6 +57,7 @@ fn adapt_for_kafka(mut record: MetadataRecord, level: i16) -> Option<MetadataRec
                 broker.cordoned_log_dirs = None;
             }
         }
+        MetadataRecord::Topic(topic) => topic.folder_id = uuid::Uuid::nil(),
         MetadataRecord::Partition(partition) => {
             partition.mirror.clear();
             partition.restore_point.clear();

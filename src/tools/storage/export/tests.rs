@@ -42,7 +42,7 @@ fn metadata(level: i16, log_dirs: &[i32], topics: &[&str]) -> Vec<MetadataRecord
     let mut records = vec![feature.into(), broker.into()];
     for (number, name) in (1..).zip(topics) {
         let topic_id = Uuid::from_u128(number);
-        records.push(TopicRecord { name: (*name).into(), topic_id }.into());
+        records.push(TopicRecord { name: (*name).into(), topic_id, ..Default::default() }.into());
         let (replicas, directories) = (vec![1], vec![directory_id(log_dirs[0])]);
         let partition = PartitionRecord {
             topic_id,

@@ -18,6 +18,7 @@ use super::client::{ClusterClient, Destination};
 use super::hosts::SimCluster;
 use super::model::PartitionKey;
 use super::topology::{Topology, ip};
+use super::workload::Consumer;
 use super::{RECOVERY_TIME, operator, pick, tiering, topics};
 use ottla_base::common::{Offset, ProducerEpoch, ProducerId, TopicId, lock};
 use ottla_base::env::{Env, LinkState};
@@ -35,6 +36,8 @@ const LEADER: Destination = Destination::Leader { topic_id: TOPIC_ID, index: 0 }
 const KEY: PartitionKey = PartitionKey { topic_id: TOPIC_ID, index: 0 };
 const FREQUENT_RETENTION: [(&str, &str); 2] =
     [("log.initial.task.delay.ms", "0"), ("log.retention.check.interval.ms", "2000")];
+const TIERED: [(&str, &str); 3] =
+    [(tiering::SWITCH, "true"), ("internal.segment.bytes", "400"), ("local.retention.bytes", "1")];
 
 fn registration(client: &ClusterClient) -> Arc<PartitionRegistration> {
     client.observer.lock().newest_image().topic(TOPIC).expect("declared").partitions[&0].clone()
@@ -95,7 +98,6 @@ async fn open(client: ClusterClient, source: Arc<Mutex<Source>>, opening: Mirror
 }
 
 /// The source, and the tasks of one round.
-#[derive(Default)]
 pub struct Mirror {
     source: Arc<Mutex<Source>>,
     round: Option<Round>,
@@ -111,6 +113,12 @@ struct Round {
 }
 
 impl Mirror {
+    pub fn new(is_tiered: bool) -> Self {
+        let mut source = Source::default();
+        source.is_tiered = is_tiered;
+        Self { source: Arc::new(Mutex::new(source)), round: None }
+    }
+
     /// Declares the topic, or closes it again.
     pub async fn start(&mut self, cluster: &SimCluster) {
         let SimCluster { random, client_env: Env { tasks, .. }, .. } = cluster;
@@ -118,6 +126,9 @@ impl Mirror {
         let operation = if cluster.image().topic(TOPIC).is_some() { Close } else { Declare };
         let epoch = lock(&self.source).epoch;
         tool::change_topic(&cluster.client(), operation, epoch).await;
+        if lock(&self.source).is_tiered {
+            tiering::configure(&mut cluster.insisting_client(), TOPIC, &TIERED).await;
+        }
         cluster.wait_until_complete(RECOVERY_TIME).await;
         let opening = pick(random, &[CutOver, FailOver]);
         let early = random.below(2) as usize;
@@ -164,6 +175,10 @@ impl Mirror {
             assert_eq!(offset, header.base_offset, "a retry is stored twice");
         }
         settle(cluster).await;
+        if cluster.observer().records[KEY].is_in_bucket() {
+            tiering::wait_for_uploads(cluster, &[KEY]).await;
+            Consumer::new(&mut cluster.client(), KEY, None).verify_log().await;
+        }
         verify(cluster, &mut lock(&self.source), opening, &written);
         Some(self)
     }
@@ -187,20 +202,23 @@ fn read_log(log: &Log, mut offset: Offset) -> Vec<Batch> {
     all
 }
 
-/// Asserts that the replicas are equal, and returns the start and the batches that all of them have.
+/// Asserts that the replicas are equal, and returns the start and the batches that all of them have, or have evicted.
 fn read_replicas(cluster: &SimCluster) -> (Offset, Vec<Batch>) {
     let partition = registration(&cluster.client());
     let replica = |id| cluster.observer().replica(id, TopicId(TOPIC_ID), 0).unwrap();
     let replicas = || partition.replicas.iter().map(|id| replica(id.0));
     let start = replicas().map(|it| it.with_log(Log::start_offset).unwrap()).max().unwrap();
+    let local = replicas().map(|it| it.with_log(Log::local_start_offset).unwrap()).max().unwrap();
     let mut logs =
-        Vec::from_iter(replicas().map(|it| it.with_log(|log| read_log(log, start)).unwrap()));
+        Vec::from_iter(replicas().map(|it| it.with_log(|log| read_log(log, local)).unwrap()));
     logs.dedup();
     assert_eq!(logs.len(), 1, "the replicas differ");
     let is_stable = |log: &Log| log.producers().iter().all(|it| it.1.txn_first_offset.is_none());
     let leader = replica(partition.leader.unwrap().0);
     assert!(leader.with_log(is_stable).unwrap(), "a transaction stays open");
-    (start, logs.remove(0))
+    let bucket = cluster.observer().records[KEY].bucket.clone().unwrap_or_default();
+    let evicted = bucket.batches().filter(|it| (start + 1..=local).contains(&it.offsets().end));
+    (start, evicted.map(|it| (it.header, it.bytes.clone())).chain(logs.remove(0)).collect())
 }
 
 fn verify(

@@ -29,6 +29,8 @@ pub struct Source {
     pub acknowledged_end: Offset,
     /// The target's last answer was that it has committed exactly this log.
     pub is_copied: bool,
+    /// It is never compacted then.
+    pub is_tiered: bool,
 }
 
 impl Source {
@@ -85,7 +87,7 @@ impl Source {
     }
 
     pub fn write(&mut self, env: &Env) {
-        self.write_after_gap(env, &[0, 0, 0, 0, 0, 3]);
+        self.write_after_gap(env, if self.is_tiered { &[0] } else { &[0, 0, 0, 0, 0, 3] });
     }
 
     /// Skips one of the `gaps`, as compaction does.

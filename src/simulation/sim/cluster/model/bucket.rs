@@ -7,6 +7,7 @@ use std::task::{Context, Poll, Waker};
 
 use super::PartitionKey;
 use super::batch::Batch;
+use super::excuses::Cause;
 use super::history::Outcome;
 use super::partition::PartitionModel;
 use ottla_base::common::{Offset, TopicId};
@@ -85,9 +86,7 @@ impl PartitionModel {
     /// The end of what the bucket gives back after a loss.
     pub fn backed_up_end(&self) -> Offset {
         match &self.bucket {
-            Some(bucket)
-                if self.is_in_bucket() && !self.registration.is_closed() && !bucket.is_outdated =>
-            {
+            Some(bucket) if self.is_in_bucket() && !bucket.is_outdated => {
                 bucket.manifest.end_offset
             }
             _ => 0,
@@ -125,9 +124,12 @@ impl PartitionModel {
         if is_cut && end_offset == before.end_offset {
             return;
         }
+        // A tiered mirror has the bucket cut before its log.
+        let cut = self.permitted_loss().filter(|it| it.cause == Cause::SourceCut);
+        let cut_end = cut.filter(|_| before.is_tiered()).map_or(Offset::MAX, |it| it.from);
         assert!(
             start_offset <= self.start_max
-                && (end_offset.max(self.start_max) >= before.end_offset || is_cut),
+                && (end_offset.max(self.start_max) >= before.end_offset.min(cut_end) || is_cut),
             "the bucket has only {start_offset}..{end_offset}\n{self}"
         );
         let replaced = self.start_max..before.end_offset.min(self.history.stable_offset());

@@ -70,6 +70,8 @@ pub struct RecordModel {
     /// The latest time that any node's clock has shown.
     pub wall_ms: i64,
     store: Option<SimStore>,
+    /// The id of each topic's folder in the bucket, which outlasts a loss of the metadata.
+    folder_ids: BTreeMap<Uuid, Uuid>,
     checked_put_count: usize,
 }
 
@@ -105,6 +107,7 @@ impl RecordModel {
         let before = std::mem::replace(&mut self.image, image.clone());
         for change in MetadataDelta::between(before, image.clone()).changed_partitions() {
             let key = PartitionKey { topic_id: change.topic.id.0, index: change.index };
+            self.folder_ids.insert(key.topic_id, change.topic.folder_id.0);
             let model = self.entry(&change.topic.name, key);
             model.check_registration(change.after);
             model.check_isr_is_complete();
@@ -143,18 +146,29 @@ impl RecordModel {
         self[key].learn_commits(node, end, |offsets| batch::read_files(&disk, &name, offsets));
     }
 
+    /// What stands for the partition in the bucket's names.
+    pub fn folder_of(&self, key: PartitionKey) -> PartitionKey {
+        PartitionKey {
+            topic_id: *self.folder_ids.get(&key.topic_id).unwrap_or(&key.topic_id),
+            ..key
+        }
+    }
+
     /// Checks the manifests that have changed since the last call.
     pub fn check_uploads(&mut self) {
         let Some(store) = &self.store else { return };
         let names = store.written_keys_after(self.checked_put_count);
         self.checked_put_count += names.len();
-        for key in names.iter().filter_map(|name| bucket::partition_of_manifest(name)) {
+        for folder in names.iter().filter_map(|name| bucket::partition_of_manifest(name)) {
+            let topic = self.folder_ids.iter().find(|it| *it.1 == folder.topic_id);
+            let key =
+                PartitionKey { topic_id: topic.map_or(folder.topic_id, |it| *it.0), ..folder };
             let is_deleted = self.image.remote().generation > 0
                 && self.image.topics().by_id(TopicId(key.topic_id)).is_none();
             if let Some(model) = self.partitions.get_mut(&key)
                 && !is_deleted
             {
-                let copy = BucketCopy::read(store, key, model.bucket.get_or_insert_default());
+                let copy = BucketCopy::read(store, folder, model.bucket.get_or_insert_default());
                 model.check_bucket(copy, self.wall_ms);
             }
         }
@@ -321,8 +335,9 @@ impl RecordModel {
     pub fn adopt(&mut self, replicas: &[(NodeId, Arc<Partition>)]) {
         let Some((_, first)) = replicas.first() else { return };
         let key = PartitionKey::of(first);
+        let folder = self.folder_of(key);
         let bucket =
-            self.store.as_ref().map(|it| BucketCopy::read(it, key, &BucketCopy::default()));
+            self.store.as_ref().map(|it| BucketCopy::read(it, folder, &BucketCopy::default()));
         let mut batches = Vec::from_iter(bucket.iter().flat_map(BucketCopy::batches).cloned());
         for (node, replica) in replicas {
             let Some(snapshot) = replica.snapshot() else { continue };

@@ -58,10 +58,11 @@ impl RecordModel {
             if self.image.topics().by_id(TopicId(key.topic_id)).is_none() {
                 continue;
             }
-            partition.check_points(store, *key, &owner, random);
+            let folder = self.folder_of(*key);
+            partition.check_points(store, folder, &owner, random);
             for &generation in &generations {
                 let moment = Some(Moment::Generation(generation));
-                let found = BucketCopy::read_at(store, *key, moment, &BucketCopy::default());
+                let found = BucketCopy::read_at(store, folder, moment, &BucketCopy::default());
                 let mut states = partition.bucket_states.iter().map(|it| &it.manifest);
                 let last = states.rfind(|it| it.stamp.generation == generation);
                 assert!(

@@ -294,8 +294,14 @@ impl PartitionModel {
         }
         if let Some(bucket) = &self.bucket {
             let evicted = bucket.manifest.end_offset.max(self.start_max)..log.local_start_offset();
+            // A tiered mirror has the bucket cut before its replicas.
+            let cut = self.permitted_loss().filter(|it| it.cause == Cause::SourceCut);
+            let stale_from =
+                cut.map(|it| it.from).into_iter().chain(self.replicas[&node].stale_from);
+            let is_cut = self.registration.mirror.is_some()
+                && stale_from.min().is_some_and(|it| it <= evicted.start);
             assert!(
-                evicted.into_iter().all(|offset| self.is_in_hole(offset)),
+                is_cut || evicted.into_iter().all(|offset| self.is_in_hole(offset)),
                 "broker {node} has evicted records that the bucket lacks\n{self}"
             );
         }

@@ -77,7 +77,7 @@ impl<'a> Run<'a> {
             store_calm_at: Instant::default(),
             followed_advice: BTreeSet::new(),
             stateless_logs: BTreeSet::new(),
-            mirror: plan.has(Feature::Mirror).then(Mirror::default),
+            mirror: plan.has(Feature::Mirror).then(|| Mirror::new(plan.has(Feature::Tiering))),
             registry: Registry::default(),
             test_calls: TestCalls::default(),
         }

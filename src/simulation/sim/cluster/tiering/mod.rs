@@ -60,7 +60,8 @@ pub fn set_outage(cluster: &SimCluster, is_down: bool) {
 
 /// Also asserts that the objects that it names are intact.
 fn manifest(cluster: &SimCluster, key: PartitionKey) -> Manifest {
-    BucketCopy::read(&store(cluster), key, &BucketCopy::default()).manifest
+    let folder = cluster.observer().records.folder_of(key);
+    BucketCopy::read(&store(cluster), folder, &BucketCopy::default()).manifest
 }
 
 pub async fn set_tiering(
@@ -74,15 +75,25 @@ pub async fn set_tiering(
         records.check_uploads();
         records.keys_of(topic).into_iter().for_each(|key| records[key].excuse_leaving_bucket());
     }
-    let edit = AlterableConfig::default().with_name(SWITCH.into()).with_value(Some(value.into()));
+    configure(client, topic, &[(SWITCH, value)]).await
+}
+
+pub async fn configure(
+    client: &mut ClusterClient,
+    topic: &'static str,
+    settings: &[(&'static str, &'static str)],
+) -> Option<()> {
+    let edits = settings.iter().map(|&(key, value)| {
+        AlterableConfig::default().with_name(key.into()).with_value(Some(value.into()))
+    });
     let resource = AlterConfigsResource::default()
         .with_resource_type(ConfigResourceType::Topic as i8)
         .with_resource_name(topic.into())
-        .with_configs(vec![edit]);
+        .with_configs(edits.collect());
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     let response =
         client.request(Destination::AnyBroker, &request, 1, |it| it.responses[0].error_code);
-    assert_eq!(response.await?.responses[0].error_code, 0, "set tiering");
+    assert_eq!(response.await?.responses[0].error_code, 0, "{settings:?}");
     Some(())
 }
 
@@ -180,8 +191,11 @@ pub async fn verify_upload_interval(cluster: &SimCluster, keys: &[PartitionKey])
 /// Counts the objects that nothing names, apart from those of other partitions than `keys`.
 async fn count_orphans(cluster: &SimCluster, keys: &[PartitionKey]) -> usize {
     let mut objects = store(cluster).objects();
+    // The operator removes what a mirror's cuts have set aside.
+    objects.retain(|name, _| !name.starts_with("cut/"));
     let all = cluster.observer().records.keys();
     for other in all.iter().filter(|key| !keys.contains(key)) {
+        let other = cluster.observer().records.folder_of(*other);
         let folder = format!("topics/{}/{}/", other.topic_id.simple(), other.index);
         objects.retain(|name, _| !name.starts_with(&folder));
     }
@@ -220,8 +234,9 @@ pub fn delete_probes(cluster: &SimCluster) {
 /// the operator deletes them.
 pub fn delete_unknown_folders(cluster: &SimCluster) {
     let image = cluster.image();
-    let is_known =
-        |name: &str| image.topics().iter().any(|it| name.contains(&it.id.0.simple().to_string()));
+    let is_known = |name: &str| {
+        image.topics().iter().any(|it| name.contains(&it.folder_id.0.simple().to_string()))
+    };
     store(cluster).with_objects(|objects| {
         objects.retain(|name, _| !name.starts_with("topics/") || is_known(name))
     });

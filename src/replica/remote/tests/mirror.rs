@@ -1,0 +1,188 @@
+//! Closed mirrors, whose source may take back what is uploaded.
+
+use super::backup::setup;
+use super::*;
+use crate::{MirrorAppendParams, PendingTruncation, Truncation};
+use ottla_base::common::LeaderEpoch;
+use ottla_config::BucketUse;
+use ottla_protocol::records::metadata::{MetadataRecord, PartitionMirror, RestorePoint};
+
+fn closed_role(leader_epoch: i32, restore_point: Option<RestorePoint>) -> MetadataRecord {
+    let mut record = partition_record(1, 0, 1, &[1]);
+    if let MetadataRecord::Partition(it) = &mut record {
+        it.leader_epoch = leader_epoch;
+        it.mirror.push(PartitionMirror::default());
+        it.restore_point.extend(restore_point);
+    }
+    record
+}
+
+/// Its records so far are of epoch 0.
+pub(super) async fn closed(mut it: TieredNode) -> TieredNode {
+    it.setup.records.push(closed_role(2, None));
+    it.restart(|_| {}).await
+}
+
+fn key_batch(key: u8) -> impl Fn(Offset) -> BatchBuilder {
+    move |offset| {
+        let mut batch = BatchBuilder::new(offset);
+        batch.push(NOW_MS, Some(&[key]), Some(&[0; 1000]), &[]);
+        batch
+    }
+}
+
+fn marker(producer_id: i64, commit: bool) -> impl Fn(Offset) -> BatchBuilder {
+    let end = TxnEnd {
+        producer_id: ProducerId(producer_id),
+        producer_epoch: ProducerEpoch(0),
+        commit,
+        coordinator_epoch: 0,
+        transaction_version: 0,
+        expected_last_offset: None,
+    };
+    move |offset| BatchBuilder::marker(offset, &end, NOW_MS)
+}
+
+impl TieredNode {
+    /// Appends a batch of epoch 1 from a source that ends at `source_end`.
+    async fn copy_batch(&self, batch: impl Fn(Offset) -> BatchBuilder, source_end: Offset) {
+        let partition = self.node.partition(0);
+        let (position, source_end) = (partition.copy_position().unwrap().end, Some(source_end));
+        let batches = batch(position.end_offset).leader_epoch(LeaderEpoch(1)).build();
+        partition.record_mirror_report(source_end, None, self.node.env.clock.now());
+        let params =
+            MirrorAppendParams { partition, position, batches, source_start: 0, source_end };
+        let results = self.node.replicas.writer.append_mirrored(&[params], Duration::ZERO).await;
+        assert!(results[0].result.is_ok());
+    }
+
+    async fn copy(&self, keys: &str, source_end: Offset) {
+        for key in keys.bytes() {
+            self.copy_batch(key_batch(key), source_end).await;
+        }
+        self.settle().await;
+    }
+
+    /// Returns where the log ends afterwards.
+    async fn cut_at(&self, offset: Offset) -> Offset {
+        let (partition, truncation) = (self.node.partition(0), Truncation::DivergedAt(offset));
+        let position = partition.copy_position().unwrap().end;
+        let cut = PendingTruncation { partition, position, truncation };
+        self.node.replicas.cut_mirrors(vec![cut]).await;
+        self.settle().await[2]
+    }
+
+    fn offsets_set_aside(&self) -> Vec<Offset> {
+        let objects = self.store.objects().into_iter().filter(|it| it.0.starts_with("cut/"));
+        let offsets = |bytes| Vec::from_iter(batches(&bytes).flatten().map(|it| it.0.base_offset));
+        objects.flat_map(|(_, bytes)| offsets(bytes)).collect()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_closed_mirror_is_uploaded_and_evicted() {
+    let it = closed(TieredSetup::default().start().await).await;
+    it.copy("abcdefghijk", 11).await;
+    assert_eq!((it.settle().await, it.in_bucket().await), ([0, 9, 11], 0..11));
+    assert_eq!(it.read(0).await, "abcdefghijk");
+}
+
+#[tokio::test(start_paused = true)]
+async fn beside_an_earlier_release_it_is_not() {
+    let it = closed(TieredNode::beside_earlier_release().await).await;
+    it.copy("abcdefghijk", 11).await;
+    assert_eq!((it.settle().await, it.in_bucket().await), ([0, 0, 11], 0..0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tiered_log_is_cut_at_any_offset_and_the_bucket_keeps_the_rest_aside() {
+    let keys = "abcdefghijklmnopqrst";
+    for offset in [0, 1, 3, 10, 12, 17, 18, 19] {
+        let it = TieredSetup::default().start().await;
+        it.write(keys).await;
+        let it = closed(it).await;
+        assert_eq!(it.cut_at(offset).await, offset);
+        assert_eq!(it.offsets_set_aside(), Vec::from_iter(offset..20));
+        it.copy("vwxyz", offset + 5).await;
+        let expected = format!("{}vwxyz", &keys[..offset as usize]);
+        assert_eq!([it.read(0).await, it.read_bucket().await], [&*expected; 2]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tiered_log_is_not_cut_while_its_store_is_away() {
+    let it = closed(TieredNode::with_history().await).await;
+    it.set_down(true);
+    assert_eq!(it.cut_at(19).await, 20);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_that_was_emptied_for_a_cut_goes_on_where_the_bucket_ends() {
+    let it = closed(TieredNode::with_history().await).await;
+    let (partition, truncation) = (it.node.partition(0), Truncation::DivergedAt(0));
+    let position = partition.copy_position().unwrap().end;
+    let cut = PendingTruncation { partition, position, truncation };
+    assert!(it.node.replicas.follower.truncate(vec![cut]).await);
+    assert_eq!(it.restart_after_kill(|_| {}).settle().await, [0, 20, 20]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_whose_evicted_commit_is_cut_ends_as_its_source_says() {
+    let it = TieredSetup::default().start().await;
+    it.begin_txn(7).await;
+    it.fill(9).await;
+    it.commit_txn(7).await;
+    it.fill(9).await;
+    it.settle().await;
+    let it = closed(it).await;
+    assert_eq!(it.cut_at(8).await, 8);
+    it.copy_batch(marker(7, false), 18).await;
+    it.copy("abcdefghi", 18).await;
+    assert!(it.settle().await[1] > 8);
+    assert_eq!(it.aborted_producers_at(0).await, [7]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_whose_abort_is_cut_can_commit() {
+    let it = TieredSetup::default().start().await;
+    it.begin_txn(7).await;
+    it.fill(9).await;
+    it.abort_txn(7).await;
+    it.fill(9).await;
+    it.settle().await;
+    let it = closed(it).await;
+    assert_eq!(it.cut_at(8).await, 8);
+    it.copy_batch(marker(7, true), 18).await;
+    assert_eq!(it.aborted_producers_at(0).await, [0; 0]);
+    it.copy("abcdefghi", 18).await;
+    assert_eq!(it.restart(|_| {}).await.aborted_producers_at(0).await, [0; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_backup_of_a_cut_mirror_stays_until_the_copy_has_caught_up() {
+    let it = setup("delete").start().await;
+    it.write("abcde").await;
+    let it = closed(it).await;
+    assert_eq!(it.cut_at(1).await, 1);
+    it.copy("x", 3).await;
+    assert_eq!(it.read_bucket().await, "abcde");
+    it.copy("y", 3).await;
+    it.sleep(60).await;
+    assert_eq!(it.read_bucket().await, "axy");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_mirror_has_its_records_and_leaves_its_transactions_to_the_source() {
+    let old = setup("delete").start().await;
+    old.write("ab").await;
+    old.begin_txn(7).await;
+    old.settle().await;
+    let mut new = setup("delete");
+    let point = RestorePoint { end_offset: 3, last_epoch: 0, next_epoch: 9 };
+    new.records.push(closed_role(9, Some(point)));
+    new.config.topic_defaults.bucket_use = BucketUse::Backup;
+    let it = new.start_on(old.store.clone());
+    assert_eq!(it.settle().await[2], 3);
+    it.copy_batch(marker(7, true), 4).await;
+    assert_eq!(it.read(0).await, "abt\0");
+}
