@@ -42,3 +42,4 @@ pub use client::framing::{SchemaId, Side, message_path_bytes};
 pub use error::{ApiError, Code};
 pub use request::{RegistryRequest, RegistryResponse};
 pub use store::{Evaluator, Store};
+pub use subject::context_of;

@@ -75,6 +75,32 @@ def job_goes_on(kafka, job):
         mirror.run("--verify")
 
 
+def job_is_rehearsed_and_moved(kafka, job):
+    """The target is tiered and balances itself. The rehearsal leaves the job's transactional ids there."""
+    bucket, pointer = WORK / f"{job.name}-bucket", WORK / f"{job.name}.savepoint"
+    bucket.mkdir()
+    settings = {"ottla.remote.url": f"file://{bucket}", "ottla.remote.upload.interval.ms": 500, "remote.log.manager.task.interval.ms": 500}
+    settings |= {"log.local.retention.ms": 1, "default.replication.factor": 2, "ottla.balancer.enable": "true", "ottla.balancer.delay.ms": 0}
+    job.run_before_move(kafka)
+    savepoint = pointer.read_text()
+    with start_ottla(settings, "--brokers=3") as ottla:
+        mirror = Mirror(kafka, ottla, f"{job.name}-.*")
+        for _ in "rehearsal", "move":
+            with mirror.start("--follow", "--no-acls", "--tier"):
+                eventually(lambda: check_evicted(kafka, ottla, job.input), pause_seconds=1)
+                mirror.cut_over("--no-acls", "--tier")
+            mirror.run("--verify")
+            send(ottla.producer(), job.input, AFTER_MOVE)
+            job.run(ottla, [*BEFORE_STOP, *BEFORE_MOVE, *AFTER_MOVE])
+            ottla.tool("topics", "--delete", "--topic", f"{job.name}-.*")
+            pointer.write_text(savepoint)
+
+
+def check_evicted(source, target, topic):
+    local_starts = target.tool("get-offsets", "--time", "earliest-local") if topic in target.tool("topics", "--list") else ""
+    assert source.tool("get-offsets", "--topic", topic) in local_starts, f"the copy is not evicted: {local_starts}"
+
+
 def flink_needs_its_ids(kafka):
     """--copy adopts no transactional ids. So this shows that the other savepoints depend on them."""
     job = sums("flink", "without-ids", "INCREMENTING")

@@ -109,9 +109,9 @@ def send(producer, topic, numbers):
 
 
 @contextlib.contextmanager
-def start_ottla(settings=None):
+def start_ottla(settings=None, *arguments):
     settings = SETTINGS | (settings or {})
-    with Broker(*(f"--set={key}={value}" for key, value in settings.items())) as broker:
+    with Broker(*(f"--set={key}={value}" for key, value in settings.items()), *arguments) as broker:
         yield Cluster(settings.get("listeners", broker.bootstrap))
 
 

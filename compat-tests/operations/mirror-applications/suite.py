@@ -2,7 +2,7 @@
 
 import os
 
-from applications import SPARK, flink_needs_its_ids, job_goes_on, sums
+from applications import SPARK, flink_needs_its_ids, job_goes_on, job_is_rehearsed_and_moved, sums
 from clusters import start_kafka
 from rights import moves_with_acls_and_the_least_rights, secured_settings
 from sources import KEEPS_FOR_EVER, format_1_fails_and_others_go_on, moves_there_and_back, recreated_topic_fails_and_its_copy_stays
@@ -11,6 +11,7 @@ from verdicts import Shared, check, check_each, finish
 with Shared(start_kafka, os.environ["KAFKA"]) as kafka:
     for naming in ("incrementing", "pooling"):
         check(f"flink/goes_on_with_{naming}_ids", job_goes_on, kafka, sums("flink", naming, naming.upper()))
+    check("flink/is_rehearsed_and_moved_into_a_tiered_cluster", job_is_rehearsed_and_moved, kafka, sums("flink", "rehearsed", "INCREMENTING"))
     check("flink/fails_without_its_ids", flink_needs_its_ids, kafka)
     for protocol in ("classic", "streams"):
         check(f"streams/goes_on_in_a_{protocol}_group", job_goes_on, kafka, sums("streams", protocol, protocol))

@@ -5,9 +5,11 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 import behaviours
+import buckets
 import details
 import mishaps
 import network
+import rented
 import surroundings
 import verdicts
 from link import read_committed
@@ -20,6 +22,8 @@ TESTS = {
     **{f"more/{name}": test for name, test in details.TESTS.items()},
     **behaviours.TESTS,
     **surroundings.TESTS,
+    **buckets.TESTS,
+    **rented.TESTS,
 }
 SELF_CHECKS = {}
 

@@ -3,11 +3,13 @@
 //! - `catalog.rs`: the topics that the bucket has, or has had.
 //! - `list.rs`, `purge.rs`: the restore points, and their removal.
 //! - `survey.rs`: verifying and copying.
+//! - `undelete.rs`: reading one topic at a restore point, which the mirror then takes into the cluster.
 
 mod catalog;
 mod list;
 mod purge;
 mod survey;
+mod undelete;
 
 use clap::{Args, Parser};
 
@@ -22,7 +24,7 @@ const URL_KEY: &str = "ottla.remote.url";
 /// How many partitions are worked on at once.
 const REQUESTS_MAX: usize = 16;
 
-/// Inspects, copies and purges the bucket of ottla.remote.url. The cluster may be running.
+/// Inspects, copies and purges the bucket of ottla.remote.url, and brings topics back from it. The cluster may be running.
 #[derive(Parser)]
 #[command(name = "kafka-bucket")]
 enum Command {
@@ -55,6 +57,13 @@ enum Command {
         /// The copy's URL, which is reached with the same settings
         #[arg(long, value_name = "URL")]
         to: String,
+    },
+    /// Bring a deleted or emptied topic back into the running cluster, with its offsets
+    Undelete {
+        #[command(flatten)]
+        store: StoreOptions,
+        #[command(flatten)]
+        options: undelete::UndeleteOptions,
     },
     /// Delete for good what only restore points or an earlier generation have
     Purge {
@@ -103,28 +112,34 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     let (Command::List { store, .. }
     | Command::Verify { store, .. }
     | Command::Copy { store, .. }
+    | Command::Undelete { store, .. }
     | Command::Purge { store, .. }) = &command;
     let sources = StartupSources { arguments: store.settings()?, ..StartupSources::default() };
     let config = load_sources(store.config.as_deref(), sources)?;
     let runtimes = Runtimes::new(&config).map_err(ToolError::message)?;
-    let result = runtimes.control.block_on(run(command, config.remote, runtimes.env.clone(), out));
+    let result = run(command, config.remote, &runtimes, out);
     runtimes.data.shutdown_background();
     result
 }
 
-async fn run(command: Command, keys: RemoteKeys, env: Env, out: &mut Output) -> ToolResult {
-    let mut bucket = open_bucket(&keys, &env)?;
+fn run(command: Command, keys: RemoteKeys, runtimes: &Runtimes, out: &mut Output) -> ToolResult {
+    let (env, runtime) = (runtimes.env.clone(), &runtimes.control);
+    let mut bucket = runtime.block_on(async { open_bucket(&keys, &env) })?;
     if !matches!(command, Command::Purge { .. }) {
         bucket = bucket.into_read_only();
     }
-    let owner = bucket.owner().await?.0.ok_or(RemoteError::NoOwner)?;
+    let owner = runtime.block_on(bucket.owner())?.0.ok_or(RemoteError::NoOwner)?;
     let site = &Site { keys, env, bucket, owner };
     match command {
-        Command::List { topic: None, .. } => list::print_topics(site, out).await,
-        Command::List { topic: Some(topic), .. } => list::print_points(site, &topic, out).await,
-        Command::Verify { at, read, .. } => survey::verify(site, at, read, out).await,
-        Command::Copy { at, to, .. } => survey::copy(site, at, to, out).await,
-        Command::Purge { options, .. } => purge::run(site, &options, out).await,
+        Command::List { topic: None, .. } => runtime.block_on(list::print_topics(site, out)),
+        Command::List { topic: Some(topic), .. } => {
+            runtime.block_on(list::print_points(site, &topic, out))
+        }
+        Command::Verify { at, read, .. } => runtime.block_on(survey::verify(site, at, read, out)),
+        Command::Copy { at, to, .. } => runtime.block_on(survey::copy(site, at, to, out)),
+        // The cluster's client blocks.
+        Command::Undelete { options, .. } => undelete::run(site, runtime, &options, out),
+        Command::Purge { options, .. } => runtime.block_on(purge::run(site, &options, out)),
     }
 }
 

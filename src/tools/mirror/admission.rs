@@ -8,6 +8,7 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use super::link::Link;
 use super::progress::print_warning;
 use super::reader::{Isolation, LAST_FETCH_BY_NAME, LogReader, Side};
+use super::settings::Tiering;
 use super::target::{self, Copies, is_closed, partitions_of};
 use super::{acls, ensure_none, some_of};
 use crate::admin::{RequestTarget, Topics};
@@ -34,6 +35,14 @@ impl Mode {
     pub fn is_sample(self) -> bool {
         matches!(self, Self::Sample { .. })
     }
+
+    pub fn tiering(self, options: &Options) -> Tiering {
+        match self {
+            _ if options.has("tier") => Tiering::All,
+            Self::Sample { .. } => Tiering::None,
+            Self::Follow | Self::CutOver => Tiering::AsAtSource,
+        }
+    }
 }
 
 /// Fails without a change, or closes the topics that `--truncate` takes back.
@@ -44,7 +53,7 @@ pub fn admit(link: &mut Link, mode: Mode, options: &Options, out: &mut Output) -
     let overview = target::overview(&mut link.target)?;
     let copies = overview.topics.into_iter().map(|it| (it.name.clone(), it)).into_btree_map();
     link.principal = overview.principal;
-    if mode.is_sample() && !link.selection.names_schemas() {
+    if mode.is_sample() && !link.selection.names_schemas() && link.registries.is_none() {
         let is_unfinished =
             copies.get(SCHEMAS_TOPIC).is_some_and(|it| it.is_sample && is_closed(it));
         let is_wanted = is_unfinished || !existing.contains_key(SCHEMAS_TOPIC);
@@ -89,6 +98,9 @@ pub fn admit(link: &mut Link, mode: Mode, options: &Options, out: &mut Output) -
         conflicts.drain(..).for_each(print_warning);
     }
     problems.extend(conflicts);
+    if let Some(registries) = &mut link.registries {
+        problems.extend(registries.survey()?.conflicts);
+    }
     ensure_none(&problems, "Nothing was changed.")?;
     let adds_topics = mode != Mode::CutOver || topics.keys().any(|it| !existing.contains_key(it));
     if options.has("acls") {

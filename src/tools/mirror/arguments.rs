@@ -4,8 +4,10 @@
 use std::str::FromStr;
 
 use crate::admin::{Admin, Bootstrap};
+use crate::client::properties::ClientProperties;
+use crate::client::registry::{self, RegistryClient};
 use crate::options::Options;
-use crate::{ToolError, ToolResult};
+use crate::{ToolError, ToolResult, ensure};
 
 /// How the client's errors refer to the addresses, whichever option has given them.
 const BOOTSTRAP_PHRASE: &str = " in bootstrap.servers";
@@ -20,11 +22,31 @@ pub fn number<T: FromStr>(options: &Options, name: &str, unit: &str) -> ToolResu
 /// `address` and `config` are the names of one side's options.
 pub fn client(options: &Options, address: &str, config: &str) -> ToolResult<Admin> {
     let bootstrap = Bootstrap::Brokers(options.required(address)?);
-    let admin = Admin::from_config_file(bootstrap, options.value(config)?);
-    admin.and_then(Admin::with_valid_security).map_err(|error| {
+    let mut properties = properties(options, config)?;
+    // The file that Confluent Cloud hands out serves its registry too.
+    for key in registry::own_keys(&properties).iter().filter(|it| *it != "sasl.jaas.config") {
+        properties.remove(key);
+    }
+    Admin::new(bootstrap, properties).and_then(Admin::with_valid_security).map_err(|error| {
         let is_address = error.to_string().contains(BOOTSTRAP_PHRASE);
         explain(if is_address { address } else { config }, error)
     })
+}
+
+/// `url` and `config` are the names of one side's options. The file may have the URL too.
+pub fn registry(options: &Options, url: &str, config: &str) -> ToolResult<RegistryClient> {
+    let mut properties = properties(options, config)?;
+    if let Some(text) = options.value(url)? {
+        properties.set(registry::URL_KEY, text);
+    }
+    let message = format!("Give --{url}, or {} in --{config}.", registry::URL_KEY);
+    ensure(properties.non_empty(registry::URL_KEY).is_some(), message)?;
+    RegistryClient::new(&mut properties).map_err(|error| explain(url, error.into()))
+}
+
+fn properties(options: &Options, config: &str) -> ToolResult<ClientProperties> {
+    let properties = options.value(config)?.map(ClientProperties::from_file).transpose();
+    Ok(properties.map_err(|error| explain(config, error.into()))?.unwrap_or_default())
 }
 
 pub fn explain(option: &str, error: ToolError) -> ToolError {

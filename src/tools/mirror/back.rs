@@ -20,7 +20,7 @@ use super::progress::{ProgressLine, Status, erase_status, print_warning};
 use super::reader::{
     FETCH_BYTES, LogReader, PREFETCH_BYTES, Prefetched, Side, bytes_of, differing_records, prefetch,
 };
-use super::settings::{self, Retention, SettingsResult};
+use super::settings::{self, Retention, SettingsResult, Tiering};
 use super::target::{self, is_closed, partitions_of};
 use super::writer::{self, WritePlan, WritePlans, surprise};
 use super::{ensure_none, group_settings, now_ms, some_of};
@@ -152,8 +152,12 @@ impl WayBack {
             self.check_logs()?;
         }
         let names = BTreeSet::from_iter(self.ends.keys().map(|it| &*it.topic));
-        self.settings =
-            settings::copy(&mut self.link, &Vec::from_iter(names), Retention::AsAtSource)?;
+        self.settings = settings::copy(
+            &mut self.link,
+            &Vec::from_iter(names),
+            Retention::AsAtSource,
+            Tiering::None,
+        )?;
         Ok(())
     }
 

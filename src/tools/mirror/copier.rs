@@ -12,7 +12,7 @@ use super::cursor::{ALL_OFFSETS, Divergence, PartitionCopy};
 use super::fetcher::{Assignment, Fetcher, Route, Traffic};
 use super::link::{Link, Offsets, is_transient, list_offsets};
 use super::progress::{ProgressLine, Status};
-use super::settings::{self, Retention, SettingsResult};
+use super::settings::{self, Retention, SettingsResult, Tiering};
 use super::target::{self, Copies, is_closed, partitions_of};
 use super::{acls, now_ms, some_of};
 use crate::admin::{LATEST, Topics};
@@ -45,6 +45,7 @@ pub struct Copier {
     mode: Mode,
     copies_acls: bool,
     pub copies_groups: bool,
+    tiering: Tiering,
     request_bytes_max: usize,
     traffic: Arc<Traffic>,
     /// The closed topics.
@@ -76,6 +77,7 @@ impl Copier {
             mode,
             copies_acls: options.has("acls"),
             copies_groups: !options.has("no-groups"),
+            tiering: mode.tiering(options),
             traffic: Arc::new(Traffic::new(divergence, options.number("throttle")?)),
             copies: Copies::new(),
             partitions: BTreeMap::new(),
@@ -183,7 +185,7 @@ impl Copier {
             acls::copy(&mut self.link)?;
         }
         let retention = if self.mode.is_sample() { Retention::Off } else { Retention::AsAtSource };
-        self.settings.extend(settings::copy(&mut self.link, &names, retention)?);
+        self.settings.extend(settings::copy(&mut self.link, &names, retention, self.tiering)?);
         self.update_partitions(topics)
     }
 

@@ -265,7 +265,7 @@ fn is_share_group(group: &ListedGroup) -> bool {
 }
 
 /// A group that is gone has no result.
-fn read(admin: &mut Admin, groups: &[ListedGroup]) -> GroupResults<Commits> {
+pub fn read(admin: &mut Admin, groups: &[ListedGroup]) -> GroupResults<Commits> {
     let others = groups.iter().filter(|it| !is_share_group(it)).map(|it| it.group_id.as_str());
     let mut results = admin.fetch_commits_of(&Vec::from_iter(others));
     for group in groups.iter().filter(|it| is_share_group(it)) {
@@ -280,7 +280,7 @@ fn read(admin: &mut Admin, groups: &[ListedGroup]) -> GroupResults<Commits> {
 }
 
 /// A group without commits has no result.
-fn write<'a>(
+pub fn write<'a>(
     admin: &mut Admin,
     groups: impl Iterator<Item = (&'a ListedGroup, &'a Commits)>,
 ) -> GroupResults<()> {

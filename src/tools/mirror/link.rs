@@ -7,6 +7,7 @@ use std::time::Duration;
 use kafka_protocol::messages::ListGroupsRequest;
 
 use super::progress::print_warning;
+use super::schemas::{self, Registries};
 use super::{arguments, count_of};
 use crate::admin::{Admin, OffsetResults, Topics, check_topic_name, partition_of};
 use crate::options::Options;
@@ -40,8 +41,15 @@ impl Selection {
         let mut names = Vec::from_iter(alternatives.map(|it| it.trim().replace("\\.", ".")));
         let has_groups = expression.is_some_and(|it| it.contains(['(', '[', '{']));
         names.retain(|name| !has_groups && check_topic_name(name).is_ok() && !is_excluded(name));
-        let includes_schemas = filter.as_ref().is_none_or(|it| it.matches(SCHEMAS_TOPIC));
+        let includes_schemas = !schemas::is_over_http(options)
+            && filter.as_ref().is_none_or(|it| it.matches(SCHEMAS_TOPIC));
         Ok(Self { filter, exclusion, names, includes_schemas })
+    }
+
+    pub fn of_topic(name: &str) -> ToolResult<Self> {
+        let filter = Some(TopicFilter::new(Some(&regex::escape(name)))?);
+        let includes_schemas = name == SCHEMAS_TOPIC;
+        Ok(Self { filter, exclusion: None, names: vec![name.to_owned()], includes_schemas })
     }
 
     pub fn excludes(&self, topic: &str) -> bool {
@@ -104,6 +112,8 @@ pub struct Link {
     pub principal: Arc<str>,
     pub selection: Selection,
     pub notices: Notices,
+    /// With these, schemas are copied over HTTP instead of in their topic.
+    pub registries: Option<Registries>,
 }
 
 impl Link {
@@ -125,6 +135,7 @@ impl Link {
             principal: Arc::default(),
             selection,
             notices: Notices::default(),
+            registries: Registries::from_options(options)?,
         })
     }
 

@@ -9,7 +9,9 @@
 //! - `link.rs` has the clients of both sides, and `target.rs` the calls of OttlaMirror.
 //! - Records: `admission.rs` checks the start, and `copier.rs` declares topics and gives each pair of
 //!   leaders a `fetcher.rs`. `cursor.rs` decides what a response means for one partition.
-//! - The rest of a cluster: `settings.rs`, `groups.rs`, `group_settings.rs`, `acls.rs`, `transactions.rs`.
+//! - The rest of a cluster: `settings.rs`, `groups.rs`, `group_settings.rs`, `acls.rs`, `transactions.rs`,
+//!   `schemas.rs`.
+//! - `undelete.rs` fills a copy from a restore point, for `ottla tools bucket`.
 //! - `reader.rs` reads partitions, `writer.rs` writes those of Kafka, and `progress.rs` prints the status.
 
 mod acls;
@@ -29,9 +31,11 @@ mod opening;
 mod plan;
 mod progress;
 mod reader;
+mod schemas;
 mod settings;
 mod target;
 mod transactions;
+pub mod undelete;
 mod verify;
 mod verify_cluster;
 mod writer;
@@ -44,6 +48,7 @@ use self::admission::Mode;
 use self::copier::Copier;
 use self::interruption::InterruptionNotice;
 use self::link::{Link, Selection};
+use self::schemas::TargetRegistry;
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::{Output, ToolResult, ensure, java};
 use ottla_base::common::parse_duration_ms;
@@ -56,6 +61,8 @@ const OPTIONS: &[OptionSpec] = &[
     value("source-config", "FILE", "Client properties for the source."),
     value("bootstrap-server", "HOST:PORT", "The target."),
     value("command-config", "FILE", "Client properties for the target."),
+    value("source-registry", "URL", "Copy the schemas from this registry, instead of _schemas."),
+    value("registry", "URL", "The target's registry. Both logins are in the clients' properties."),
     value("topics", "REGEX", "Matches whole names. By default, all that do not begin with __."),
     value("exclude", "REGEX", "Leaves out the topics whose whole names match."),
     flag("plan", "List what will come, what will not, and whether there is room. Writes nothing."),
@@ -69,6 +76,7 @@ const OPTIONS: &[OptionSpec] = &[
     flag("acls", "Keep the ACLs of topics, groups and transactional ids equal, removals too."),
     flag("no-acls", "Leave the target's ACLs alone."),
     flag("no-groups", "With --copy: leave out the groups, so that applications read from the start."),
+    flag("tier", "Tier all copies that are not compacted, not only those of tiered topics."),
     value("throttle", "BYTES", "The limit per second for reading the source."),
     flag("truncate", "With --follow: close open topics, and set aside what the source lacks."),
     flag("json", "With --describe: print JSON."),
@@ -81,6 +89,9 @@ const ACTIONS: &[&str] =
 const RESTRICTED_OPTIONS: &[(&str, &[&str])] = &[
     ("throttle", &["follow", "cut-over", "copy"]),
     ("truncate", &["follow"]),
+    ("tier", &["plan", "follow", "cut-over", "copy"]),
+    ("source-registry", &["plan", "follow", "verify", "cut-over", "copy"]),
+    ("registry", &["plan", "follow", "verify", "cut-over", "fail-over", "copy"]),
     ("json", &["describe"]),
     ("timeout-ms", &["cut-over", "fail-over"]),
     ("last", &["copy"]),
@@ -101,7 +112,8 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
         return describe::run(&mut target, &selection, &options, out);
     }
     if options.has("fail-over") {
-        return opening::fail_over(&mut target, &selection, timeout, out);
+        let registry = TargetRegistry::from_options(&options)?;
+        return opening::fail_over(&mut target, &selection, registry, timeout, out);
     }
     let connect = || Link::connect(&options, target, selection);
     if options.has("plan") {

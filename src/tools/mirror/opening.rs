@@ -9,6 +9,7 @@ use super::groups::{Bounds, Precedence, Survey};
 use super::interruption::InterruptionNotice;
 use super::link::{Offsets, Selection, about, is_transient, list_log_ends, list_offsets};
 use super::progress::{erase_status, print_warning};
+use super::schemas::TargetRegistry;
 use super::target::{self, Copies, is_closed, partitions_of};
 use super::verify::describe_late_start;
 use super::{count_of, ensure_none, group_settings, groups, some_of, transactions};
@@ -53,6 +54,7 @@ struct CutOver {
     copier: Copier,
     /// The source's ends, and since when each has stood still.
     ends: BTreeMap<TopicPartition, (Offset, Instant)>,
+    schemas_summary: Option<String>,
 }
 
 pub fn cut_over(
@@ -62,7 +64,7 @@ pub fn cut_over(
     out: &mut Output,
 ) -> ToolResult {
     let start = Instant::now();
-    let mut cut_over = CutOver { copier, ends: BTreeMap::new() };
+    let mut cut_over = CutOver { copier, ends: BTreeMap::new(), schemas_summary: None };
     let mut next_explanation = EXPLANATION_DELAY;
     let adopted_count = loop {
         cut_over.copier.maintain(out)?;
@@ -92,7 +94,9 @@ pub fn cut_over(
         writeln!(out, "Already open, and not compared again: {}.", some_of(&*opened))?;
     }
     writeln!(out, "Adopted {}.", count_of(adopted_count, "transactional id"))?;
+    cut_over.schemas_summary.iter().try_for_each(|it| writeln!(out, "{it}"))?;
     open(&mut link.target, MirrorOperation::CutOver, copies, notice, out)?;
+    open_registry(&mut link.target, link.registries.as_mut().map(|it| &mut it.target), out)?;
     await_leaders(&mut link.target, &link.selection, timeout)?;
     let advice = match copies.len() {
         0 => "Run --verify to see whether records are missing.",
@@ -134,6 +138,9 @@ impl CutOver {
         let (survey, mut differences) = copy_groups(&mut self.copier, &ends)?;
         survey.check()?;
         differences.extend(survey.differences());
+        if let Some(registries) = &mut self.copier.link.registries {
+            self.schemas_summary = Some(registries.copy_all()?.map_err(Obstacle::Failure)?);
+        }
         let adopted_count = transactions::adopt(&mut self.copier.link, &states)?;
         self.copier.compare()?;
         self.check_equal_and_quiet()?;
@@ -232,6 +239,7 @@ fn copy_groups_of_sample(copier: &mut Copier, ends: &Offsets, out: &mut Output) 
 pub fn fail_over(
     admin: &mut Admin,
     selection: &Selection,
+    mut registry: Option<TargetRegistry>,
     timeout: Duration,
     out: &mut Output,
 ) -> ToolResult {
@@ -265,7 +273,23 @@ pub fn fail_over(
     if let Err(cause) = list_log_ends(admin, &names).and_then(|ends| groups::rewind(admin, &ends)) {
         print_warning(format!("Cannot check the groups' offsets. {}", cause.message));
     }
-    Ok(())
+    open_registry(admin, registry.as_mut(), out)
+}
+
+/// Until the last wave has moved, applications may still register schemas at the source.
+fn open_registry(
+    admin: &mut Admin,
+    registry: Option<&mut TargetRegistry>,
+    out: &mut Output,
+) -> ToolResult {
+    let Some(registry) = registry else { return Ok(()) };
+    if target::overview(admin)?.topics.iter().any(|it| is_closed(it) && !it.is_sample) {
+        return writeln!(out, "The registry takes no new schemas until all topics are open.");
+    }
+    registry
+        .open()
+        .map_err(about("The topics are open, but the registry is not. Run this again"))?;
+    writeln!(out, "Opened the registry.")
 }
 
 pub fn copy(
@@ -312,12 +336,32 @@ pub fn copy(
         copy_groups_of_sample(&mut copier, &ends, out)?;
     }
     let link = &mut copier.link;
-    let mut copies = target::describe(&mut link.target, &link.selection)?;
-    copies.retain(|name, _| copier.copies.contains_key(name));
-    open(&mut link.target, MirrorOperation::FailOver, &copies, notice, out)?;
-    print_aborted(&copies, out)?;
-    await_leaders(&mut link.target, &link.selection, timeout)?;
+    if let Some(registries) = &mut link.registries {
+        match registries.copy_all()? {
+            Ok(summary) => writeln!(out, "{summary}")?,
+            Err(problems) => failures.extend(problems),
+        }
+        open_registry(&mut link.target, Some(&mut registries.target), out)?;
+    }
+    let is_complete = |name: &str| copier.copies.contains_key(name);
+    open_samples(&mut link.target, &link.selection, &is_complete, timeout, notice, out)?;
     ensure_none(&failures, "These topics are not copied.")
+}
+
+/// Opens the copies that are complete, and aborts their open transactions.
+pub fn open_samples(
+    admin: &mut Admin,
+    selection: &Selection,
+    is_complete: &dyn Fn(&str) -> bool,
+    timeout: Duration,
+    notice: &InterruptionNotice,
+    out: &mut Output,
+) -> ToolResult {
+    let mut copies = target::describe(admin, selection)?;
+    copies.retain(|name, _| is_complete(name));
+    open(admin, MirrorOperation::FailOver, &copies, notice, out)?;
+    print_aborted(&copies, out)?;
+    await_leaders(admin, selection, timeout)
 }
 
 fn print_aborted(copies: &Copies, out: &mut Output) -> ToolResult {

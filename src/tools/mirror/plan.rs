@@ -6,6 +6,7 @@ use super::admission::{Mode, check_source_version, find_conflict, is_moved};
 use super::groups::Survey;
 use super::link::{Link, Offsets, about};
 use super::reader::{bytes_of, prefetch};
+use super::settings::{Tiering, UNTIERED};
 use super::target::{self, Copies};
 use super::{acls, count_of, ensure_none, group_settings, settings, some_of, transactions};
 use crate::admin::{Admin, EARLIEST, RequestTarget, ResourceType, Topics, partitions_in};
@@ -23,6 +24,9 @@ struct Plan {
     link: Link,
     /// The topics that will come.
     topics: Topics,
+    tiering: Tiering,
+    /// Those of them whose records need not stay on the target's disks.
+    tiered: BTreeSet<String>,
     coming: Vec<String>,
     staying: Vec<String>,
     /// What would make a later step fail.
@@ -35,7 +39,8 @@ pub fn run(mut link: Link, options: &Options, out: &mut Output) -> ToolResult {
     check_source_version(&mut link)?;
     let topics = link.announce(out)?;
     let obstacles = link.selection.find_missing(&topics);
-    let mut plan = Plan { link, topics, coming: Vec::new(), staying: Vec::new(), obstacles };
+    let (tiering, (tiered, coming, staying)) = (Mode::Follow.tiering(options), Default::default());
+    let mut plan = Plan { link, topics, tiering, tiered, coming, staying, obstacles };
     plan.check_names()?;
     plan.check_records();
     let steps: [(&str, Step); 4] = [
@@ -131,11 +136,15 @@ impl Plan {
         let names = Vec::from_iter(self.topics.keys().cloned());
         let results =
             settings::read(&mut self.link.source, &Vec::from_iter(names.iter().map(|it| &**it)))?;
-        let mut notes = Vec::new();
+        let switch = broker_setting(&mut self.link.target, "remote.log.storage.system.enable")?;
+        let (has_bucket, mut notes) = (switch.is_some_and(|it| it == "true"), Vec::new());
         for (name, result) in names.iter().zip(results) {
             match result {
-                Ok(it) if it.is_tiered => notes.push(format!("{name}: {}", settings::UNTIERED)),
-                Ok(_) => {}
+                Ok(it) if !it.wants_tiering(name, self.tiering) => {}
+                Ok(_) if has_bucket => _ = self.tiered.insert(name.clone()),
+                Ok(_) => notes.push(format!(
+                    "{name}: {UNTIERED} The target has no bucket, and the source's is not counted below."
+                )),
                 Err(_) => {
                     self.leave_out(name, "This user needs DESCRIBE_CONFIGS on it at the source.")
                 }
@@ -144,9 +153,11 @@ impl Plan {
         let topics = count_of(self.topics.len(), "topic");
         self.coming
             .push(format!("{topics}, with records and settings: {}.", some_of(self.topics.keys())));
+        let tiered = some_of(&self.tiered);
+        self.coming
+            .extend((!tiered.is_empty()).then(|| format!("These will be tiered: {tiered}.")));
         self.coming.extend(notes);
-        self.staying
-            .push("The topics' replicas, min.insync.replicas, throttles and tiering.".to_owned());
+        self.staying.push("The topics' replicas, min.insync.replicas and throttles.".to_owned());
         Ok(())
     }
 
@@ -180,11 +191,18 @@ impl Plan {
     }
 
     fn list_schemas(&mut self) -> Result<(), Exception> {
-        match self.topics.contains_key(SCHEMAS_TOPIC) {
-            true => self.coming.push(format!("The schemas in {SCHEMAS_TOPIC}, with their ids.")),
-            false => {
-                self.staying.push(format!("Schemas, unless {SCHEMAS_TOPIC} has moved before."))
-            }
+        if let Some(registries) = &mut self.link.registries {
+            let survey = registries.survey()?;
+            let versions = count_of(survey.version_count(), "schema version");
+            self.coming.push(format!("{versions}, with their ids and compatibility settings."));
+            self.staying.extend(survey.describe_rules());
+            self.obstacles.extend(survey.conflicts);
+        } else if self.topics.contains_key(SCHEMAS_TOPIC) {
+            self.coming.push(format!("The schemas in {SCHEMAS_TOPIC}, with their ids."));
+        } else {
+            self.staying.push(format!(
+                "Schemas, unless {SCHEMAS_TOPIC} has moved before. --source-registry copies them over HTTP."
+            ));
         }
         Ok(())
     }
@@ -211,12 +229,15 @@ impl Plan {
 
     /// Replicas are spread over all brokers, so only the sum of their free space is looked at.
     fn check_room(&mut self) -> Result<String, Exception> {
-        let is_wanted = |name: &TopicPartition| self.topics.contains_key(&*name.topic);
+        let is_wanted = |name: &TopicPartition| {
+            self.topics.contains_key(&*name.topic) && !self.tiered.contains(&*name.topic)
+        };
         let theirs =
             DiskUse::read(&mut self.link.source, &is_wanted).map_err(about("At the source"))?;
         let ours =
             DiskUse::read(&mut self.link.target, &is_wanted).map_err(about("On the target"))?;
-        let factor = default_replication_factor(&mut self.link.target)?;
+        let factor = broker_setting(&mut self.link.target, "default.replication.factor")?;
+        let factor: i64 = factor.and_then(|it| it.parse().ok()).unwrap_or(1);
         let missing =
             theirs.sizes.iter().map(|(name, size)| size - ours.sizes.get(name).unwrap_or(&0));
         let needed_bytes = missing.map(|it| it.max(0)).sum::<i64>().saturating_mul(factor);
@@ -227,9 +248,9 @@ impl Plan {
             "With {replicas}, what is on the source's disks needs {needed} more. The target has {free} free."
         );
         if needed_bytes > ours.free_bytes {
-            self.obstacles.push(text.clone());
+            self.obstacles.push(format!("{text} With a bucket, --tier needs less."));
         }
-        Ok(text)
+        Ok(if self.tiered.is_empty() { text } else { text + " Tiered topics are not counted." })
     }
 }
 
@@ -267,9 +288,9 @@ impl DiskUse {
     }
 }
 
-fn default_replication_factor(admin: &mut Admin) -> Result<i64, Exception> {
+fn broker_setting(admin: &mut Admin, key: &str) -> Result<Option<String>, Exception> {
     let id = admin.node(RequestTarget::Any)?.id.to_string();
     let entries = admin.describe_configs(ResourceType::Broker, &[&id])?.remove(0)?;
-    let entry = entries.iter().find(|it| it.name.as_str() == "default.replication.factor");
-    Ok(entry.and_then(|it| it.value.as_ref()?.parse().ok()).unwrap_or(1))
+    let entry = entries.into_iter().find(|it| it.name.as_str() == key);
+    Ok(entry.and_then(|it| it.value).map(|it| it.to_string()))
 }

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig;
+
 use super::link::{Link, Notices, about, is_transient};
 use crate::Exception;
 use crate::admin::{Admin, ConfigEntry, RequestTarget, ResourceType, delete_config, set_config};
-use ottla_base::common::{IntoBTree, TopicName};
+use ottla_base::common::TopicName;
+use ottla_metadata::{REMOTE_STORAGE_KEY, SCHEMAS_TOPIC};
 use ottla_protocol::error::ErrorCode;
 
 const TOPICS_PER_REQUEST: usize = 500;
@@ -28,8 +31,8 @@ const INHERITED_PREFIXES: &[&str] = &[
 /// The settings that are about one cluster's brokers and storage.
 const LOCAL_PREFIXES: &[&str] =
     &["min.insync.", "leader.replication.", "follower.replication.", "remote.", "local.retention."];
-pub const UNTIERED: &str = "It is tiered at the source, but all of its copy stays on the target's disks. \
-    Give the copy remote.storage.enable=true and a local retention, which act once it is open.";
+const LOCAL_RETENTION_KEYS: [&str; 2] = ["local.retention.ms", "local.retention.bytes"];
+pub const UNTIERED: &str = "It cannot be tiered, so all of its copy stays on the target's disks.";
 const RETENTION_KEYS: [&str; 2] = ["retention.ms", "retention.bytes"];
 /// Kafka 4 has replaced this key by the next two.
 const TIMESTAMP_DIFFERENCE_KEY: &str = "message.timestamp.difference.max.ms";
@@ -42,6 +45,14 @@ pub enum Retention {
     Off,
 }
 
+/// Which copies get tiered. It is done once, so the operator can change that on the target.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Tiering {
+    None,
+    AsAtSource,
+    All,
+}
+
 #[derive(Clone)]
 struct Setting {
     value: String,
@@ -51,7 +62,8 @@ struct Setting {
 #[derive(Default)]
 pub struct Settings {
     values: BTreeMap<String, Setting>,
-    pub is_tiered: bool,
+    /// Those that are about this cluster alone.
+    local_values: BTreeMap<String, Setting>,
 }
 
 /// The new overrides by key. `None` removes one.
@@ -71,19 +83,36 @@ fn has_prefix(key: &str, prefixes: &[&str]) -> bool {
 
 impl Settings {
     fn new(entries: Vec<ConfigEntry>) -> Self {
-        let mut settings = entries
-            .into_iter()
-            .filter_map(|entry| {
-                let is_override = entry.config_source == TOPIC_OVERRIDE;
-                Some((
-                    entry.name.to_string(),
-                    Setting { value: entry.value?.to_string(), is_override },
-                ))
-            })
-            .into_btree_map();
-        let is_tiered = settings.get("remote.storage.enable").is_some_and(|it| it.value == "true");
-        settings.retain(|key, _| !has_prefix(key, LOCAL_PREFIXES));
-        Self { values: settings, is_tiered }
+        let settings = entries.into_iter().filter_map(|entry| {
+            let is_override = entry.config_source == TOPIC_OVERRIDE;
+            Some((entry.name.to_string(), Setting { value: entry.value?.to_string(), is_override }))
+        });
+        let (local_values, values) = settings.partition(|it| has_prefix(&it.0, LOCAL_PREFIXES));
+        Self { values, local_values }
+    }
+
+    /// Whether the copy of the topic `name` with these settings is to be tiered.
+    pub fn wants_tiering(&self, name: &str, tiering: Tiering) -> bool {
+        let switch = self.local_values.get(REMOTE_STORAGE_KEY);
+        match tiering {
+            Tiering::None => false,
+            Tiering::AsAtSource => switch.is_some_and(|it| it.value == "true"),
+            Tiering::All => !self.is_compacted() && name != SCHEMAS_TOPIC,
+        }
+    }
+
+    /// What tiers `target` like these settings, unless somebody has decided on that.
+    fn tiering_for(&self, target: &Self) -> Vec<AlterableConfig> {
+        if target.local_values.get(REMOTE_STORAGE_KEY).is_some_and(|it| it.is_override) {
+            return Vec::new();
+        }
+        let limits = LOCAL_RETENTION_KEYS.into_iter().filter_map(|key| {
+            let (theirs, ours) = (self.local_values.get(key)?, target.local_values.get(key)?);
+            // A negative one sets no limit of its own.
+            let is_wanted = !theirs.value.starts_with('-') && !ours.is_override;
+            is_wanted.then(|| set_config(key, &theirs.value))
+        });
+        limits.chain([set_config(REMOTE_STORAGE_KEY, "true")]).collect()
     }
 
     /// Takes an older source's limit for timestamps over into the keys that have replaced it.
@@ -156,12 +185,18 @@ pub fn copy(
     link: &mut Link,
     names: &[&str],
     retention: Retention,
+    tiering: Tiering,
 ) -> Result<BTreeMap<TopicName, SettingsResult>, Exception> {
     let mut results = BTreeMap::new();
     for names in names.chunks(TOPICS_PER_REQUEST) {
         let sides = read(&mut link.source, names)?.into_iter().zip(read(&mut link.target, names)?);
         for (name, (theirs, ours)) in names.iter().zip(sides) {
-            let result = ours.and_then(|ours| copy_topic(link, name, theirs, &ours, retention));
+            let result = ours.and_then(|ours| {
+                let tiered = theirs.as_ref().ok().filter(|it| it.wants_tiering(name, tiering));
+                let changes = tiered.map(|it| it.tiering_for(&ours)).unwrap_or_default();
+                let result = copy_topic(link, name, theirs, &ours, retention)?;
+                tier_topic(link, name, &changes).map(|()| result)
+            });
             let result = result
                 .map_err(about(&format!("Cannot copy the settings of {name} to the target")))?;
             result.problem.iter().for_each(|it| link.notices.warn_once(format!("{name}: {it}")));
@@ -169,6 +204,19 @@ pub fn copy(
         }
     }
     Ok(results)
+}
+
+fn tier_topic(link: &mut Link, name: &str, changes: &[AlterableConfig]) -> Result<(), Exception> {
+    if changes.is_empty() {
+        return Ok(());
+    }
+    match link.target.alter_configs(RequestTarget::Any, ResourceType::Topic, name, changes) {
+        Err(cause) if !is_transient(&cause) => {
+            link.notices.warn_once(format!("{name}: {UNTIERED} {}", cause.message));
+            Ok(())
+        }
+        result => result,
+    }
 }
 
 fn copy_topic(
@@ -202,9 +250,6 @@ fn copy_topic(
         Some(value) => set_config(key, value),
         None => delete_config(key),
     }));
-    if theirs.is_tiered && !ours.is_tiered && retention == Retention::AsAtSource {
-        link.notices.warn_once(format!("{name}: {UNTIERED}"));
-    }
     let mut alter =
         |changes| link.target.alter_configs(RequestTarget::Any, ResourceType::Topic, name, changes);
     if changes.is_empty() || alter(&changes).is_ok() {
@@ -267,6 +312,20 @@ mod tests {
             let changes =
                 changes.map(|(key, value)| format!("{key}={}", value.unwrap_or_default()));
             assert_eq!(String::from_iter(changes), expected, "{source}");
+        }
+    }
+
+    #[test]
+    fn a_copy_is_tiered_like_its_source_unless_the_target_has_its_own_word() {
+        let source =
+            settings("!remote.storage.enable=true local.retention.ms=5 local.retention.bytes=-2");
+        for (target, expected) in [
+            ("local.retention.ms=-2", &["local.retention.ms", "remote.storage.enable"][..]),
+            ("!local.retention.ms=1", &["remote.storage.enable"]),
+            ("!remote.storage.enable=false local.retention.ms=-2", &[]),
+        ] {
+            let changes = source.tiering_for(&settings(target));
+            assert_eq!(Vec::from_iter(changes.iter().map(|it| it.name.as_str())), expected);
         }
     }
 }

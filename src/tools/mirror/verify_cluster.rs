@@ -40,7 +40,13 @@ pub fn compare(
     if !open.is_empty() {
         report.lines.push(format!("Not compared: the groups' offsets in the open topics {open}."));
     }
-    if !copies.contains_key(SCHEMAS_TOPIC) {
+    if let Some(registries) = &mut link.registries {
+        let [differences, lines] = registries.compare().unwrap_or_else(|cause| {
+            [vec![format!("Cannot compare the schemas. {}", cause.message)], Vec::new()]
+        });
+        report.differences.extend(differences);
+        report.lines.extend(lines);
+    } else if !copies.contains_key(SCHEMAS_TOPIC) {
         report.lines.push(format!("Not compared: schemas, because {SCHEMAS_TOPIC} is not copied."));
     }
     compare_acls(link, options, &mut report);

@@ -88,16 +88,23 @@ impl Server {
     }
 }
 
+/// The keys of `all` that a registry's client reads. It shares `sasl.jaas.config` with Kafka's.
+pub fn own_keys(all: &ClientProperties) -> Vec<String> {
+    let is_own = |key: &&str| {
+        let name = key.strip_prefix(PREFIX).unwrap_or(key);
+        *key == URL_KEY || KEYS.contains(&name) || (name != *key && name.starts_with("ssl."))
+    };
+    all.iter().map(|it| it.0).filter(is_own).map(str::to_owned).collect()
+}
+
 impl RegistryClient {
     /// Takes its own properties out of `all`, so that the caller can warn of the unknown ones.
     pub fn new(all: &mut ClientProperties) -> Result<Self, ClientError> {
         let urls = all.remove(URL_KEY).unwrap_or_else(|| "http://localhost:8081".to_owned());
         let mut properties = ClientProperties::default();
-        for key in Vec::from_iter(all.iter().map(|(key, _)| key.to_owned())) {
+        for key in own_keys(all) {
             let name = key.strip_prefix(PREFIX).unwrap_or(&key);
-            if KEYS.contains(&name) || (name != key && name.starts_with("ssl.")) {
-                properties.set(name, all.remove(&key).unwrap_or_default());
-            }
+            properties.set(name, all.remove(&key).unwrap_or_default());
         }
         properties.warn_of_unknown_keys("registry", &[KEYS, super::keys::KEYS].concat());
         let urls = urls.trim_end_matches([',', ' ']).split(',');
@@ -126,6 +133,16 @@ impl RegistryClient {
 
     /// Sends a GET, or a POST if there is a `body`. The registry's POSTs are safe to repeat.
     pub fn call(&mut self, path: &str, body: Option<&Value>) -> Result<Value, RegistryError> {
+        self.send(if body.is_some() { "POST" } else { "GET" }, path, body)
+    }
+
+    /// The request must be safe to repeat.
+    pub fn send(
+        &mut self,
+        method: &str,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Value, RegistryError> {
         let mut causes = Vec::new();
         for round in 0..=self.retries {
             if round > 0 {
@@ -133,7 +150,7 @@ impl RegistryClient {
             }
             causes.clear();
             for _ in 0..self.servers.len() {
-                match self.runtime.block_on(self.attempt(path, body)) {
+                match self.runtime.block_on(self.attempt(method, path, body)) {
                     Ok(result) => return result,
                     Err(cause) => {
                         causes.push(format!("{}: {cause}", self.servers[0].url.address()))
@@ -148,17 +165,18 @@ impl RegistryClient {
     /// The outer error is one that another attempt may not have.
     async fn attempt(
         &self,
+        method: &str,
         path: &str,
         body: Option<&Value>,
     ) -> Result<Result<Value, RegistryError>, CallError> {
         let Server { url, authorization } = &self.servers[0];
         let path = format!("{}{path}", url.path_and_query.trim_end_matches('/'));
-        let mut request = url.request().uri(path).header("Accept", MEDIA_TYPE);
+        let mut request = url.request().method(method).uri(path).header("Accept", MEDIA_TYPE);
         if let Some(authorization) = authorization {
             request = request.header("Authorization", authorization);
         }
         if body.is_some() {
-            request = request.method("POST").header("Content-Type", MEDIA_TYPE);
+            request = request.header("Content-Type", MEDIA_TYPE);
         }
         let request = request.body(body.map(Value::to_string).unwrap_or_default().into())?;
         let tls = self.tls.as_ref().filter(|_| url.is_https);
