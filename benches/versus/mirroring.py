@@ -6,19 +6,25 @@ import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import brokers
 import loads
 import production
+import wire
 from rows import OTTLA_ONLY, WITH_KAFKA, Figure, Row
+from slow_link import SlowLink
 
 TOPIC = "orders"
 RECORD_BYTES = 1000
 BACKLOG_RECORDS = 2_000_000
 SAMPLE_RECORDS = 100_000
 TRICKLE_RATE = 1000
+ROUND_TRIP_S = 0.03
+# Records without keys would otherwise stay with one partition at a time.
+SPREAD = {"sticky.partitioning.linger.ms": 0, "linger.ms": 1000}
 
 MIRROR_MAKER_SETTINGS = """clusters=old,new
 old.bootstrap.servers={source}
@@ -44,20 +50,24 @@ def address(broker: Any) -> str:
 class Link:
     """A source with a backlog, and an empty target."""
 
-    def __init__(self, kind: Any, work: str, partitions: int, records: int) -> None:
+    def __init__(self, kind: Any, work: str, partitions: int, records: int, is_distant: bool = False) -> None:
         self.kind, self.records = kind, records
         node_kind: Any = kind if kind.family == "ottla" else brokers.Ottla
         self.source, self.target = node_kind(work), node_kind(work)
+        self.relay = SlowLink(self.source.port) if is_distant else None
+        self.source_address = address(self.relay or self.source)
+        self.source.settings |= {"advertised.listeners": f"PLAINTEXT://{self.source_address}"} if is_distant else {}
         self.source.start()
         self.target.start()
         self.source.create_topic(TOPIC, partitions)
-        # Records without keys would otherwise stay with one partition at a time.
-        spread = {"sticky.partitioning.linger.ms": 0, "linger.ms": 1000}
-        loads.client(self.source, "-P", TOPIC, RECORD_BYTES, records, loads.PRODUCER | spread)
+        loads.client(self.source, "-P", TOPIC, RECORD_BYTES, records, loads.PRODUCER | SPREAD)
         os.sync()
 
     def tool(self, action: str) -> list[str]:
-        return [self.target.binary, "tools", "mirror", "--source", address(self.source), "--bootstrap-server", address(self.target), action]
+        source, target = self.source_address, address(self.target)
+        if action == "--back":
+            source, target = target, source
+        return [self.target.binary, "tools", "mirror", "--source", source, "--bootstrap-server", target, action]
 
     def mirror_maker(self) -> list[str]:
         subprocess.run([Path(__file__).parents[2] / "compat-tests/setup", "connect"], check=True)
@@ -129,8 +139,49 @@ def measure_openings(kind: Any, work: str, scale: float) -> Iterator[Figure]:
             yield Figure(f"{action} of 1 000 partitions", "s", link.seconds_of(action))
 
 
+def commit_for_groups(broker: Any, count: int) -> None:
+    """Each group has an offset in a partition of its own."""
+
+    def commit(index: int) -> bool:
+        topics = [{"name": TOPIC, "partitions": [{"partition_index": index, "committed_offset": 0}]}]
+        response = wire.call(node, "OffsetCommit", 8, group_id=f"group-{index}", topics=topics)
+        return bool(response.topics[0].partitions[0].error_code == 0)
+
+    node = ("127.0.0.1", broker.port)
+    wire.call(node, "FindCoordinator", 3, key="group-0")
+    for index in range(count):
+        brokers.poll(partial(commit, index), 0.05)
+
+
+def end_sum(broker: Any, count: int) -> int:
+    """This goes past the relay."""
+    topics = [{"name": TOPIC, "partitions": [{"partition_index": index, "timestamp": -1} for index in range(count)]}]
+    response = wire.call(("127.0.0.1", broker.port), "ListOffsets", 5, replica_id=-1, topics=topics)
+    return sum(it.offset for it in response.topics[0].partitions)
+
+
+def measure_distance(kind: Any, work: str, scale: float) -> Iterator[Figure]:
+    count, records = 1000, int(SAMPLE_RECORDS * scale)
+    link = Link(kind, work, count, records, is_distant=True)
+    assert link.relay
+    commit_for_groups(link.source, count)
+    with link.following():
+        link.wait_for(records)
+        link.relay.round_trip_s = ROUND_TRIP_S
+        yield Figure("--cut-over of 1 000 partitions and groups, 30 ms away", "s", link.seconds_of("--cut-over"))
+    loads.client(link.target, "-P", TOPIC, RECORD_BYTES, 10 * count, loads.PRODUCER | SPREAD)
+    start_time = time.perf_counter()
+    with subprocess.Popen(link.tool("--back"), stdout=subprocess.DEVNULL) as process:
+        try:
+            brokers.poll(lambda: end_sum(link.source, count) >= records + 10 * count, 0.1)
+        finally:
+            process.kill()
+    yield Figure("--back of 10 MB in 1 000 partitions, 30 ms away", "s", time.perf_counter() - start_time)
+
+
 ROWS = {
     "mirror": Row("a mirror's cost and delay", measure_following, WITH_KAFKA, runs_max=3),
     "mirror-wide": Row("a mirror of 9 999 partitions", measure_many_partitions, OTTLA_ONLY, runs_max=3),
     "mirror-open": Row("opening mirrors", measure_openings, OTTLA_ONLY, runs_max=3),
+    "mirror-far": Row("a move over a long link", measure_distance, OTTLA_ONLY, runs_max=3),
 }

@@ -47,7 +47,7 @@ CLUSTER_ROWS = {
     "cold-disk-3": [", p99.9"],
 }
 SUSTAINED_ROWS = {"sustained-3": [""]}
-MIRRORING_ROWS = ["mirror", "mirror-wide", "mirror-open"]
+MIRRORING_ROWS = ["mirror", "mirror-wide", "mirror-open", "mirror-far"]
 TIERING_ROWS = ["tiered-directory", "tiered-s3", "tiered-small", "tiered-restore"]
 LATENCY_PANELS = {
     "crowd": "many clients",
