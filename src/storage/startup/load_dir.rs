@@ -339,9 +339,11 @@ impl LogDir {
         } else {
             Some(log.end_offset()).filter(|end_offset| *end_offset < durable_offset)
         };
-        // Without a row, only the log's own mark says how far a cleaner may have shortened segments.
-        let has_mark = checkpoints.unlisted_logs_are_new && matches!(line, StateLine::Intact(_));
-        let scanned_from = loader.recovery_point.or(has_mark.then(|| log.first_dirty_offset()));
+        // The log's own mark says how far a cleaner may have shortened segments, which it takes only when they
+        // are flushed. A cut puts the recovery point into the last of those.
+        let has_row = loader.recovery_point.is_some() || checkpoints.unlisted_logs_are_new;
+        let has_mark = has_row && matches!(line, StateLine::Intact(_));
+        let scanned_from = loader.recovery_point.max(has_mark.then(|| log.first_dirty_offset()));
         let scanned_from = scanned_from.filter(|_| !was_marked_clean && !loader.written_by_kafka);
         let gap = scanned_from.map_or(Ok(None), |offset| log.find_unflushed_gap(offset))?;
         // The next recovery would end the log at a gap that is not below its recovery point.

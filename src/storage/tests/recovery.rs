@@ -289,6 +289,30 @@ fn a_gap_before_the_first_checkpoint_truncates_the_log_unless_a_cleaner_has_run(
 }
 
 #[test]
+fn the_cleaners_gap_before_a_cut_is_no_damage_after_a_crash() {
+    let disk = TestDisk::new(LogConfig { compacted: true, ..small_config() });
+    let dir = disk.open().unwrap();
+    let mut log = disk.create(&dir);
+    fill(&mut log, 5);
+    log.roll(NOW).unwrap();
+    fill(&mut log, 4);
+    log.allow_gaps(Reliance::NONE).unwrap();
+    log.set_first_dirty_offset(5);
+    log.flush().unwrap();
+    log.lose_records_from(5, NOW).unwrap();
+    log.store_state().unwrap();
+    dir.write_checkpoints([row(&log)]).unwrap();
+    fill(&mut log, 2);
+    drop((dir, log));
+    disk.sim.kill();
+    let first = disk.path.join("orders-0/00000000000000000000.log");
+    let bytes = disk.files.read(&first).unwrap();
+    disk.files.write(&first, &bytes[..bytes.len() / 5 * 4]).unwrap();
+    let loaded = disk.load(&disk.open().unwrap(), None).logs.remove(0);
+    assert_eq!((loaded.log.end_offset(), loaded.damaged_from), (7, None));
+}
+
+#[test]
 fn a_compacted_log_is_damaged_if_a_segment_above_its_recovery_point_has_lost_its_end() {
     for (is_flushed, batches_kept, expected) in
         [(false, 5, None), (false, 4, Some(0)), (false, 0, Some(0)), (true, 4, None)]
