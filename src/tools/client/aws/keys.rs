@@ -88,7 +88,9 @@ impl KeySource {
         let names = ["awsRoleAccessKeyId", "awsRoleSecretAccessKey", "awsRoleSessionToken"];
         let asks_platform = properties.choice(PLATFORM_KEY, &["static", "platform"])? == "platform";
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        let role = Role::from_options(modules);
+        // Amazon's library takes a profile's keys before any role.
+        let role =
+            Role::from_options(modules).filter(|_| modules.option("awsProfileName").is_none());
         Ok(Self {
             profile: option("awsProfileName"),
             role_keys: Keys::find(names, option).filter(|_| role.is_some()),

@@ -12,19 +12,27 @@ use crate::client::properties::ClientProperties;
 use crate::client::{ClientError, tls};
 use ottla_base::common::{Secret, lock, truncate_chars};
 use ottla_base::env::{Dialer, Env};
+use ottla_remote::retry;
 use ottla_security::http::{CallError, HttpUrl};
 use ottla_security::sasl::LoginModules;
 
 /// The keys last an hour, and a session with them must not end soon after it has begun.
 const RENEWAL_AGE: Duration = Duration::from_secs(30 * 60);
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
+const PAUSES: [Duration; 3] = [Duration::from_millis(500); 3];
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 const MESSAGE_CHARS_MAX: usize = 500;
+
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Refusal(String);
 
 pub struct Role {
     parameters: Parameters,
     /// `awsStsRegion`
     region: Option<String>,
+    /// The first part of the service's name.
+    service: &'static str,
     last_keys: Mutex<Option<(Instant, Keys)>>,
 }
 
@@ -42,7 +50,14 @@ impl Role {
             parameters.into_iter().filter_map(|(name, it)| Some((name, it?.to_owned())));
         let region = modules.option("awsStsRegion").filter(|it| *it != "aws-global");
         let region = region.map(str::to_owned);
-        Some(Self { parameters: parameters.collect(), region, last_keys: Mutex::default() })
+        let service =
+            if modules.option("awsShouldUseFips") == Some("true") { "sts-fips" } else { "sts" };
+        Some(Self {
+            parameters: parameters.collect(),
+            region,
+            service,
+            last_keys: Mutex::default(),
+        })
     }
 
     /// Without `awsStsRegion`, it asks in the `region` of the brokers.
@@ -58,7 +73,10 @@ impl Role {
             return Ok(keys.clone());
         }
         let (own_keys, region) = (own_keys()?, self.region.as_deref().unwrap_or(region));
-        let keys = runtime.block_on(self.assume(&own_keys, region, env)).map_err(|cause| {
+        let attempt = || self.assume(&own_keys, region, env);
+        let is_transient = |error: &CallError| !error.is::<Refusal>();
+        let keys = runtime.block_on(retry(&env.clock, &PAUSES, is_transient, attempt));
+        let keys = keys.map_err(|cause| {
             ClientError::Sasl(format!("Cannot assume the role of awsRoleArn: {cause}"))
         })?;
         Ok(last_keys.insert((Instant::now(), keys)).1.clone())
@@ -67,8 +85,8 @@ impl Role {
     async fn assume(&self, keys: &Keys, region: &str, env: &Env) -> Result<Keys, CallError> {
         let country = if region.starts_with("cn-") { ".cn" } else { "" };
         let endpoint = variable("AWS_ENDPOINT_URL_STS").or_else(|| variable("AWS_ENDPOINT_URL"));
-        let endpoint =
-            endpoint.unwrap_or_else(|| format!("https://sts.{region}.amazonaws.com{country}"));
+        let endpoint = endpoint
+            .unwrap_or_else(|| format!("https://{}.{region}.amazonaws.com{country}", self.service));
         let url = HttpUrl::parse(&endpoint).ok_or("the service's address is no URL")?;
         let request = url.request();
         let host = request.headers_ref().and_then(|it| it.get("host")?.to_str().ok());
@@ -86,8 +104,15 @@ impl Role {
         keys_in(&text).ok_or_else(|| {
             let message =
                 truncate_chars(element(&text, "Message").unwrap_or_default(), MESSAGE_CHARS_MAX);
-            format!("{} answers {}. {}", url.address(), response.status(), message.escape_debug())
-                .into()
+            let message = format!(
+                "{} answers {}. {}",
+                url.address(),
+                response.status(),
+                message.escape_debug()
+            );
+            let is_transient =
+                response.status().is_server_error() || element(&text, "Code") == Some("Throttling");
+            if is_transient { message.into() } else { Refusal(message).into() }
         })
     }
 }
