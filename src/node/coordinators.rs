@@ -90,7 +90,8 @@ impl Coordinators {
         let persister = share_persister(context, controller, replicas, share_peers);
         let share_persister = Arc::new(persister.clone());
         groups.connect_share_state(Box::new(move |it| Box::pin(persister.clone().call_all(it))));
-        let limits = context.budget.registry_limits(headroom, controller.applied_metadata.clone());
+        let metadata = controller.applied_metadata.clone();
+        let limits = context.budget.registry_limits(headroom, metadata, &controller.cluster_id);
         let evaluator = Evaluator::new(env.tasks.clone(), limits);
         Self {
             registry: Registry::new(evaluator, || {

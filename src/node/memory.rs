@@ -124,8 +124,10 @@ impl MemoryBudget {
         self,
         headroom: &Headroom,
         metadata: Arc<Publisher>,
+        cluster_id: &str,
     ) -> ottla_registry::Limits {
         ottla_registry::Limits {
+            cluster_id: cluster_id.into(),
             list_bytes_max: self.share(32, RESPONSES_BYTES_MAX) as usize,
             state_bytes_max: self.share(4, usize::MAX as u64) as usize,
             headroom: headroom.clone(),

@@ -147,8 +147,9 @@ impl<'a> ManifestChange<'a> {
         self.discards.has_records = true;
     }
 
-    /// Takes a `shorter` state of the same log. A sweep finds the objects that are left over.
-    pub(crate) fn shorten(&mut self, shorter: Manifest) {
+    /// Takes a `shorter` state of the same log, which lacks the `dropped` chunks. A sweep finds their pages.
+    pub(crate) fn shorten(&mut self, shorter: Manifest, dropped: Vec<Entry>) {
+        self.discards.chunks.extend(dropped);
         self.manifest = shorter;
         self.discards.has_records = true;
     }

@@ -7,10 +7,10 @@ use bytes::Bytes;
 
 use crate::change::ManifestChange;
 use crate::folder::PartitionFolder;
-use crate::manifest::{Compaction, Manifest, Transaction};
+use crate::manifest::{Compaction, Entry, Manifest, Transaction};
 use crate::moment::end_at;
 use crate::object::RemoteError;
-use crate::owner::TOPICS_FOLDER;
+use crate::owner::{Bucket, TOPICS_FOLDER};
 use crate::past::Mark;
 use ottla_base::common::Offset;
 use ottla_base::reached;
@@ -25,6 +25,8 @@ struct Tail {
     shared_bytes: u64,
     /// The producers whose markers may end a transaction from before the cut.
     producer_ids: BTreeSet<i64>,
+    /// The chunks that have nothing from before the cut.
+    chunks: Vec<Entry>,
 }
 
 fn headers_below(chunk: &Bytes, offset: Offset) -> impl Iterator<Item = BatchHeader> {
@@ -73,6 +75,13 @@ impl PartitionFolder {
     }
 }
 
+impl Bucket {
+    /// The folders with records that were cut, which no purge removes.
+    pub async fn cut_folders(&self) -> Result<Vec<String>, RemoteError> {
+        Ok(self.0.list(CUT_FOLDER).await?.iter().map(|it| format!("{CUT_FOLDER}{it}")).collect())
+    }
+}
+
 impl ManifestChange<'_> {
     /// Where [`Self::cut`] puts the records, as segments in Kafka's format.
     pub fn cut_path(&self) -> String {
@@ -95,7 +104,7 @@ impl ManifestChange<'_> {
             folder.drop_entries_from(&mut manifest, end_offset).await?;
             let size_bytes = manifest.size_bytes() - tail.shared_bytes;
             let mark = Mark { end_offset, size_bytes, open_txns, ..manifest.mark(0) };
-            self.shorten(end_at(manifest, mark));
+            self.shorten(end_at(manifest, mark), tail.chunks);
         }
         self.revoke_outcomes();
         Ok(())
@@ -110,6 +119,8 @@ impl ManifestChange<'_> {
             let cut = chunk.slice(kept_bytes..);
             if entry.base_offset < from {
                 tail.shared_bytes = cut.len() as u64;
+            } else {
+                tail.chunks.push(entry);
             }
             for (header, _) in batches(&cut).flatten().filter(|it| it.0.is_transactional()) {
                 // A producer's sequences begin anew only between its transactions.

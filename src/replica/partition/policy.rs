@@ -200,11 +200,14 @@ impl LogPolicy {
             BucketMode::Backup => {
                 return Ok(BucketLimits { uploadable_end: reached_end, evictable_end: 0 });
             }
+            // Only more of the copy can end a transaction that the source has long ended.
+            BucketMode::Tiered if is_crowded && self.writer == Writer::Source => reached_end,
             BucketMode::Tiered | BucketMode::ReadOnly if is_crowded => stable_offset,
             BucketMode::Tiered | BucketMode::ReadOnly => {
                 self.evictable_end(log, stable_offset, now_ms)?
             }
         };
+        let evictable_end = evictable_end.min(reached_end);
         let has_lag = self.copy_lag.bytes != 0 && self.copy_lag.ms != 0;
         let ripe_end = if !has_lag || pressure == UploadPressure::Shutdown {
             reached_end

@@ -60,6 +60,7 @@ pub async fn print_topics(site: &Site, out: &mut Output) -> ToolResult {
     for name in generations.iter().copied().map(Moment::Generation) {
         writeln!(out, "The restore point {name} stays until it is purged.")?;
     }
+    print_cut_folders(site, out).await?;
     let topics = site.stored_topics().await?;
     let ids = Vec::from_iter(topics.iter().map(|it| it.id));
     let sizes =
@@ -84,6 +85,17 @@ pub async fn print_topics(site: &Site, out: &mut Output) -> ToolResult {
     });
     writeln!(out)?;
     table.print(out)
+}
+
+pub async fn print_cut_folders(site: &Site, out: &mut Output) -> ToolResult {
+    for folder in site.bucket.cut_folders().await? {
+        let folder = folder.escape_debug();
+        writeln!(
+            out,
+            "The records in {folder} were cut from a mirror, and stay until you delete them."
+        )?;
+    }
+    Ok(())
 }
 
 /// The last state before each change that has taken records from the partition, and the newest.

@@ -6,6 +6,7 @@ use clap::{ArgGroup, Args};
 
 use super::Site;
 use super::catalog::TopicState;
+use super::list::print_cut_folders;
 use crate::{Output, ToolError, ToolResult};
 use ottla_remote::Keeping;
 
@@ -36,6 +37,7 @@ pub async fn run(site: &Site, options: &PurgeOptions, out: &mut Output) -> ToolR
         (Some(word), _) => purge_topic(site, word, options, out).await?,
         (None, generation) => purge_generation(site, generation.unwrap_or(0), options, out).await?,
     };
+    print_cut_folders(site, out).await?;
     match options.execute {
         true => writeln!(out, "{count} object(s) were deleted."),
         false => writeln!(out, "Nothing was changed. Add --execute to do it."),

@@ -95,6 +95,19 @@ async fn beside_an_earlier_release_it_is_not() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_crowded_disk_evicts_an_open_transaction_whose_marker_is_yet_to_be_copied() {
+    let mut it = TieredSetup::default().start().await;
+    it.begin_txn(7).await;
+    it.fill(9).await;
+    it.setup.options.reserve_bytes = Some((1 << 39) - (1 << 20));
+    let it = closed(it).await;
+    assert_eq!(it.settle().await, [0, 10, 10]);
+    it.copy_batch(marker(7, false), 11).await;
+    assert_eq!(it.aborted_producers_at(0).await, [7]);
+    assert_eq!((it.settle().await, it.aborted_producers_at(0).await), ([0, 11, 11], vec![7]));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_tiered_log_is_cut_at_any_offset_and_the_bucket_keeps_the_rest_aside() {
     let keys = "abcdefghijklmnopqrst";
     for offset in [0, 1, 3, 10, 12, 17, 18, 19] {
