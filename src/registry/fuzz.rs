@@ -13,6 +13,7 @@ pub fn history(input: &[u8]) {
     let (mut state, limits) = (
         State::default(),
         Limits {
+            cluster_id: "id".into(),
             list_bytes_max: 1 << 16,
             state_bytes_max: 16 << 20,
             headroom: Default::default(),

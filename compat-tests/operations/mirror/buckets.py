@@ -45,7 +45,12 @@ class Site(Side):
 
     def wait_for_upload(self, topic: str) -> None:
         end = ask.log_end(self, topic, 0).offset
-        eventually(lambda: expect(re.findall(r"(?m)^0 +newest +\d+ +(\d+)", self.bucket(f"list --topic {topic}")), [str(end)]))
+
+        def check() -> None:
+            ids = re.findall(rf"(?m)^{topic} +(\S+) .* current", self.bucket("list"))
+            expect([re.findall(r"(?m)^0 +newest +\d+ +(\d+)", self.bucket(f"list --topic={it}")) for it in ids], [[str(end)]])
+
+        eventually(check)
 
     def wait_for_eviction(self, topic: str) -> None:
         end = ask.log_end(self, topic, 0).offset
@@ -125,7 +130,6 @@ def a_deleted_topic_returns_with_its_offsets_a_new_id_and_no_retention() -> None
         site.point()
         old_id = ask.metadata(site.external, ["a"]).topics[0].topic_id
         site.run("topics --delete --topic a")
-        eventually(lambda: expect_words(site.bucket("list"), "deleted, last at"))
         expect_words(site.undelete("--topic a"), "a is back as of", "Aborted the transaction", "readers")
         expect(site.values("a"), {1: "1", 2: "2", 3: "3"})
         expect(site.commits("readers"), [(2, -1, "readers")])
@@ -135,6 +139,9 @@ def a_deleted_topic_returns_with_its_offsets_a_new_id_and_no_retention() -> None
         expect_words(site.undelete("--topic a", 1), "a-0 has records", "--as")
         site.undelete("--topic a --as b --no-groups")
         expect((site.values("b"), site.values("a")[6], len(site.commits("readers"))), ({1: "1", 2: "2", 3: "3"}, "6", 1))
+        site.wait_for_upload("a")
+        site.run("topics --delete --topic a")
+        expect_words(site.undelete("--topic a", 1), "Several deleted topics", "has 4 offset(s)", "has 6 offset(s)")
 
 
 @test

@@ -19,7 +19,7 @@ from urllib.parse import parse_qsl, quote, urlsplit
 
 import behaviours
 from behaviours import REGISTRY, Side
-from link import expect_words
+from link import Link, expect_words
 from local_broker import binary, request
 from network import WORK
 from runner import PATIENCE_SECONDS, eventually, expect
@@ -101,6 +101,8 @@ class Platform(BaseHTTPRequestHandler):
             body = "word"
         elif not query:
             body = json.dumps({"AccessKeyId": "MACHINE", "SecretAccessKey": SECRETS["MACHINE"], "Token": "t", "Expiration": "2999-01-01T00:00:00Z"})
+        elif len(self.server.paths) == 1:
+            body = "<Code>Throttling</Code><Message>later</Message>"
         elif signer(self.headers["Host"], query) == "USER" and query["RoleArn"] == "arn:aws:iam::1:role/mover":
             body = f"<AccessKeyId>ROLE</AccessKeyId><SecretAccessKey>{SECRETS['ROLE']}</SecretAccessKey><SessionToken>a+/=</SessionToken>"
         else:
@@ -161,7 +163,7 @@ def the_tools_log_in_with_iam_and_ask_no_metadata_address_unasked() -> None:
             expect_words(mirror("--verify", IAM)[2], "ottla.aws.credentials=platform")
             expect(platform.paths, [])
             expect(mirror("--verify", IAM, 'awsRoleArn="arn:aws:iam::1:role/mover"', **keys), (0, {"ROLE"}, ""))
-            expect(len(platform.paths), 1, "the calls of the token service")
+            expect(len(platform.paths), 2, "the calls of the token service")
             expect_words(mirror("--verify", IAM, 'awsRoleArn="other"', **keys)[2], "403", "not authorized")
             expect(mirror("--verify", f"{IAM}ottla.aws.credentials=platform"), (0, {"MACHINE"}, ""))
 
@@ -210,7 +212,22 @@ def schemas_come_over_http_with_their_ids_and_the_registry_opens_with_the_last_w
         assert "Warning" not in run.finish()
     expect_words(link.run("--verify", *options), "Equal: 215 schema versions")
     expect(target.registry("config/a-value")["compatibilityLevel"], "FULL")
-    assert target.registry("subjects/own/versions", record("Own"))["id"] > max(it[2] for it in all_versions(source))
+    assert target.registry("subjects/own/versions", record("Own"))["id"] > 1000 + max(it[2] for it in all_versions(source))
+    expect_words(link.run("--verify", *options), "also these of its own", "own")
+    ask_registry(target, "DELETE", "subjects/late")
+    expect_words(link.refusal("--verify", *options), "late", "is not on the target")
+
+
+@between(REGISTRY, REGISTRY)
+def a_fail_over_does_not_give_out_the_id_of_a_schema_that_it_has_missed(source, target, link):
+    source.registry("subjects/a-value/versions", record("Early"))
+    ask_registry(source, "PUT", "config", compatibility="FULL")
+    with link.start("--follow", *over_http(source, target)):
+        eventually(lambda: expect(target.registry("config")["compatibilityLevel"], "FULL"))
+    missed = source.registry("subjects/b-value/versions", record("Late"))["id"]
+    expect_words(Link(None, link.target).run("--fail-over", "--registry", target.kit.registry_url), "may be missing", "Opened the registry")
+    expect(all_versions(target), all_versions(source)[:1])
+    assert target.registry("subjects/own/versions", record("Own"))["id"] > missed
 
 
 @between(REGISTRY, REGISTRY)
@@ -218,4 +235,6 @@ def an_id_that_means_another_schema_on_the_target_stops_the_move_before_it_begin
     source.registry("subjects/a-value/versions", record("Theirs"))
     target.registry("subjects/own/versions", record("Ours"))
     expect_words(link.refusal("--cut-over", *over_http(source, target)), "with the id 1, is another schema", "Nothing was changed")
-    expect((link.closed(), target.registry("mode")), ({}, {"mode": "READWRITE"}))
+    expect_words(link.refusal("--follow", *over_http(target, source)), "Are the URLs swapped?")
+    expect_words(link.refusal("--follow", *over_http(target, target)), "the target's own registry")
+    expect((link.closed(), source.registry("mode"), target.registry("mode")), ({}, *[{"mode": "READWRITE"}] * 2))

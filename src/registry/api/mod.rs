@@ -95,11 +95,18 @@ routes! {
     DELETE [mode S]                               Change       settings::delete_mode;
     GET    []                                     Constant     |_| answer(&json!({}));
     POST   []                                     Constant     |_| answer(&json!({}));
+    GET    [v1 metadata id]                       Constant     cluster_id;
     GET    [schemas types]                        Constant     |_| answer(&["JSON", "PROTOBUF", "AVRO"]);
     // Serializers ask for associations before their first record. None can be made here.
     GET    [associations resources * *]           Constant     |_| answer(&json!([]));
     GET    [associations resources *]             Constant     |_| answer(&json!([]));
     GET    [associations subjects *]              Constant     |_| answer(&json!([]));
+}
+
+fn cluster_id(plan: &mut Plan<'_>) -> Answer {
+    let id = &*plan.limits.cluster_id;
+    let clusters = json!({ "kafka-cluster": id, "schema-registry-cluster": "schema-registry" });
+    answer(&json!({ "scope": { "path": [], "clusters": clusters }, "id": "" }))
 }
 
 fn answer(value: &impl Serialize) -> Answer {
@@ -108,9 +115,10 @@ fn answer(value: &impl Serialize) -> Answer {
     Ok(body.into())
 }
 
-/// What bounds a request besides the state.
+/// What a request depends on besides the state, which is mostly what bounds it.
 #[derive(Clone)]
 pub struct Limits {
+    pub cluster_id: Arc<str>,
     pub list_bytes_max: usize,
     pub state_bytes_max: usize,
     pub headroom: Headroom,

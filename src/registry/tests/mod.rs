@@ -60,6 +60,7 @@ impl TestRegistry {
         let (env, journal) = (simulated_env(0), MemoryJournal::new());
         journal.become_leader(1);
         let limits = Limits {
+            cluster_id: "id".into(),
             list_bytes_max: 1 << 20,
             state_bytes_max,
             headroom: Default::default(),

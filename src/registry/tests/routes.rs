@@ -3,6 +3,11 @@
 use super::check;
 
 #[test]
+fn the_registry_names_its_cluster() {
+    check(r#"GET /v1/metadata/id -> 200 {"scope":{"clusters":{"kafka-cluster":"id"}}}"#);
+}
+
+#[test]
 fn equal_schemas_share_an_id_across_subjects() {
     check(
         r#"

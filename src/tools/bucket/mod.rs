@@ -129,7 +129,8 @@ fn run(command: Command, keys: RemoteKeys, runtimes: &Runtimes, out: &mut Output
         bucket = bucket.into_read_only();
     }
     let owner = runtime.block_on(bucket.owner())?.0.ok_or(RemoteError::NoOwner)?;
-    let site = &Site { keys, env, bucket, owner };
+    let own_site = Site { keys, env, bucket, owner };
+    let site = &own_site;
     match command {
         Command::List { topic: None, .. } => runtime.block_on(list::print_topics(site, out)),
         Command::List { topic: Some(topic), .. } => {
@@ -138,7 +139,7 @@ fn run(command: Command, keys: RemoteKeys, runtimes: &Runtimes, out: &mut Output
         Command::Verify { at, read, .. } => runtime.block_on(survey::verify(site, at, read, out)),
         Command::Copy { at, to, .. } => runtime.block_on(survey::copy(site, at, to, out)),
         // The cluster's client blocks.
-        Command::Undelete { options, .. } => undelete::run(site, runtime, &options, out),
+        Command::Undelete { options, .. } => undelete::run(own_site, runtime, &options, out),
         Command::Purge { options, .. } => runtime.block_on(purge::run(site, &options, out)),
     }
 }

@@ -1,7 +1,7 @@
 //! `kafka-bucket undelete`: finds a topic at a restore point. It reads the bucket itself, so it needs no
 //! node of its own and opens no port.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,14 +16,15 @@ use crate::{Output, ToolError, ToolResult, ensure};
 use ottla_base::common::{Offset, TopicId, format_uuid};
 use ottla_base::machine::JournalRecord;
 use ottla_config::Moment;
-use ottla_metadata::{GROUP_TOPIC, Image, TopicImage};
+use ottla_metadata::{GROUP_TOPIC, Image, SCHEMAS_TOPIC, TopicImage, is_internal_topic};
 use ottla_protocol::records::group::GroupRecord;
 use ottla_remote::{
-    Chunk, Manifest, PartitionFolder, RemoteError, Scrutiny, SnapshotFolder, StoreError,
+    Chunk, Manifest, Owner, PartitionFolder, RemoteError, Scrutiny, SnapshotFolder, StoreError,
     SurveyParams, Transaction, retry,
 };
 
 const PAUSES: [Duration; 5] = [Duration::from_secs(1); 5];
+const DELETION_WAIT: Duration = Duration::from_secs(30);
 /// These concern a moment of the topic's earlier life.
 const DROPPED_PREFIXES: [&str; 3] =
     ["leader.replication.", "follower.replication.", "remote.log.copy.disable"];
@@ -69,18 +70,50 @@ impl PastPartition {
 }
 
 pub fn run(
-    site: &Site,
+    mut site: Site,
     runtime: &Runtime,
     options: &UndeleteOptions,
     out: &mut Output,
 ) -> ToolResult {
     let bootstrap = Bootstrap::Brokers(&options.bootstrap_server);
     let admin = Admin::from_config_file(bootstrap, options.command_config.as_deref())?;
+    let mut admin = admin.with_valid_security()?;
+    if options.at.is_none() && admin.cluster()?.id.as_ref() == Some(&site.owner.cluster_id) {
+        let ids = admin.list_topics()?.into_values().map(|it| TopicId(it.topic_id)).collect();
+        runtime.block_on(await_deletion(&mut site, &options.topic, &ids))?;
+    }
+    let site = &site;
     let (topic, partitions) = runtime.block_on(find_topic(site, options))?;
     let read = |index: usize, offset| -> ToolResult<Bytes> {
         Ok(runtime.block_on(partitions[index].read(site, offset))?.batches)
     };
-    undelete::run(admin.with_valid_security()?, &topic, &read, out)
+    undelete::run(admin, &topic, &read, out)
+}
+
+async fn read_image(site: &Site, owner: &Owner) -> ToolResult<Image> {
+    let mut image = Image::default();
+    let records = site.bucket.read_snapshot(&owner.snapshot, SnapshotFolder::Metadata).await?;
+    records.iter().for_each(|it| image.apply_record(it));
+    Ok(image)
+}
+
+/// A topic that was deleted just now must not be passed over for an earlier one of its name.
+async fn await_deletion(site: &mut Site, name: &str, live_ids: &BTreeSet<TopicId>) -> ToolResult {
+    let deadline = site.env.clock.deadline_in(DELETION_WAIT);
+    while read_image(site, &site.owner)
+        .await?
+        .topic(name)
+        .is_some_and(|it| !live_ids.contains(&it.id))
+    {
+        let message = format!(
+            "The bucket has not learned of the deletion yet. Try again, or give --at. {}",
+            hint(name)
+        );
+        ensure(site.env.clock.now() < deadline, message)?;
+        site.env.clock.sleep(PAUSES[0]).await;
+        site.owner = site.bucket.owner().await?.0.ok_or(RemoteError::NoOwner)?;
+    }
+    Ok(())
 }
 
 async fn find_topic(
@@ -93,10 +126,7 @@ async fn find_topic(
         None => find_last_moment(site, word).await?,
     };
     owner.check_moment(Some(moment), site.env.clock.wall_ms())?;
-    let snapshot = bucket.owner_at(owner, moment).await?.snapshot;
-    let mut image = Image::default();
-    let records = bucket.read_snapshot(&snapshot, SnapshotFolder::Metadata).await?;
-    records.iter().for_each(|it| image.apply_record(it));
+    let image = read_image(site, &bucket.owner_at(owner, moment).await?).await?;
     let by_id = || image.topics().iter().find(|it| format_uuid(it.folder_id.0) == word);
     let topic = image.topic(word).or_else(by_id).ok_or_else(|| {
         ToolError::message(format!("At {moment}, the bucket had no topic {word:?}. {}", hint(word)))
@@ -106,6 +136,14 @@ async fn find_topic(
     ensure(has_records, format!("At {moment}, the bucket had no records of it. {}", hint(word)))?;
     let name = options.new_name.as_deref().unwrap_or(&topic.name);
     check_topic_name(name)?;
+    ensure(
+        !topic.is_internal() && !is_internal_topic(name),
+        "An internal topic comes back only with a restore.",
+    )?;
+    ensure(
+        name != SCHEMAS_TOPIC || name == &*topic.name,
+        "That name belongs to the schema registry.",
+    )?;
     let commits = match image.topic(GROUP_TOPIC).filter(|_| !options.no_groups) {
         Some(groups) => read_commits(site, groups, topic, moment).await?,
         None => Commits::new(),
@@ -128,24 +166,40 @@ fn hint(word: &str) -> String {
     format!("`bucket list --topic {word}` shows the times before its deletions, for --at.")
 }
 
-/// When the last deleted topic of this name or id that still had records was deleted.
+/// When the topic of this name or id was deleted. Among several that had records, only the operator can choose:
+/// the last may have been made by a stray producer, or by an interrupted run.
 async fn find_last_moment(site: &Site, word: &str) -> ToolResult<Moment> {
     let topics = site.stored_topics().await?;
     let topics = Vec::from_iter(topics.iter().filter(|it| it.name == word || it.id_text() == word));
     ensure(!topics.is_empty(), format!("The bucket has no records of a topic {word:?}."))?;
-    // The catalog has the deleted topics of one name from the newest to the oldest.
+    let mut choices = Vec::new();
     for topic in topics {
         let TopicState::Deleted(moment) = topic.state else { continue };
-        let manifests = read_manifests(site, topic.id, moment).await?;
-        if manifests.values().any(|it| !it.manifest.is_empty()) {
-            return Ok(moment);
+        let ids = [topic.id];
+        let counts = site.for_each_partition(&ids, async |folder, _, _| {
+            let Manifest { start_offset, end_offset, .. } =
+                folder.manifest_at(Some(moment)).await?;
+            Ok(end_offset - start_offset)
+        });
+        let count: i64 = counts.await?.iter().map(|it| it.2).sum();
+        choices.extend((count > 0).then_some((moment, count)));
+    }
+    match choices[..] {
+        [(moment, _)] => Ok(moment),
+        [] => Err(ToolError::message(format!(
+            "The bucket has no deleted topic {word:?} with records. For an emptied one, {}",
+            hint(word)
+        ))),
+        _ => {
+            let lines = choices
+                .iter()
+                .map(|(moment, count)| format!("\n  --at {moment} has {count} offset(s)"));
+            let lines = String::from_iter(lines);
+            Err(ToolError::message(format!(
+                "Several deleted topics have had this name. Choose one:{lines}"
+            )))
         }
     }
-    Err(ToolError::message(format!(
-        "The bucket knows of no deleted topic {word:?} with records. It learns of a deletion within \
-         seconds. For an emptied topic, {}",
-        hint(word)
-    )))
 }
 
 /// Fails if an object is missing, before anything has changed in the cluster.

@@ -172,6 +172,10 @@ pub fn find_conflict(
             "It is open for writing on the target. Leave it out with --exclude. Or use --follow \
              --truncate, which closes it and sets aside the records that the source lacks."
         }
+        None if theirs.name.as_ref().is_some_and(|it| it.as_str() == SCHEMAS_TOPIC) => {
+            "The target already has a topic of this name. Delete it there, leave it out with --exclude, \
+             or copy the schemas with --source-registry and --registry."
+        }
         None => {
             "The target already has a topic of this name. Delete it there, or leave it out with --exclude."
         }

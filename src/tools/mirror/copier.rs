@@ -284,6 +284,7 @@ impl Copier {
         let [starts, ends] = self.sample_bounds(topics)?;
         for (name, row) in partitions_of(&self.copies).filter(|it| it.1.is_closed) {
             let retention_ms = self.tombstone_retention_ms(&name.topic);
+            let is_tiered = self.settings.get(&name.topic).is_some_and(|it| it.is_tiered);
             let copy = self.partitions.entry(name).or_insert_with_key(|name| {
                 let end = ends.get(name).copied().unwrap_or(ALL_OFFSETS.end);
                 let start = starts
@@ -297,6 +298,7 @@ impl Copier {
             });
             let mut progress = copy.progress();
             progress.tombstone_retention_ms = retention_ms;
+            progress.is_tiered = is_tiered;
             progress.synced_ms = progress.synced_ms.max(row.synced_ms);
         }
         Ok(())

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use uuid::Uuid;
@@ -14,6 +15,7 @@ use ottla_protocol::messages::ottla_mirror::{MirrorAppend, MirrorResult};
 /// A running tool is always a moment behind, so a topic that keeps its tombstones for no time at all
 /// could otherwise never be copied.
 const RUNNING_DELAY_MS_MIN: i64 = 10_000;
+const EVICTION_PATIENCE: Duration = Duration::from_secs(30);
 
 pub const ALL_OFFSETS: Range<Offset> = 0..Offset::MAX;
 
@@ -35,6 +37,9 @@ pub struct Progress {
     pub failure: Option<String>,
     /// `delete.retention.ms`, if the topic is compacted.
     pub tombstone_retention_ms: Option<i64>,
+    pub is_tiered: bool,
+    /// Since when the target has had no room for the next records.
+    pub full_since: Option<Instant>,
     /// When the source last had no record that the copy now lacks.
     pub synced_ms: i64,
     has_synced_in_this_run: bool,
@@ -48,6 +53,12 @@ pub struct Progress {
 impl Progress {
     pub fn lag(&self) -> Option<i64> {
         Some((self.source_end? - self.copied.as_ref()?.end).max(0))
+    }
+
+    /// Whether a full disk may yet get room from evictions, so that it is no failure.
+    pub fn awaits_eviction(&mut self) -> bool {
+        self.is_tiered
+            && self.full_since.get_or_insert_with(Instant::now).elapsed() < EVICTION_PATIENCE
     }
 
     fn note_synced(&mut self, time_ms: i64) {
@@ -135,6 +146,9 @@ impl Cursor {
 
     /// `fetch_ms` is when the last fetch began.
     pub fn move_to(&mut self, position: MirrorResult, fetch_ms: i64) {
+        if position.end_offset != self.position.end_offset {
+            self.copy.progress().full_since = None;
+        }
         self.position = position;
         let MirrorResult { start_offset, high_watermark, .. } = self.position;
         let mut progress = self.copy.progress();

@@ -216,6 +216,9 @@ impl Fetcher {
                 self.notices.warn_once(format!("{}: {text}", self.cursors[&key].copy.name.topic));
                 self.pause(key, REPORT_INTERVAL);
             }
+            Some(KafkaStorageError) if self.cursors[&key].copy.progress().awaits_eviction() => {
+                self.pause(key, 3 * RETRY_PAUSE)
+            }
             Some(KafkaStorageError | CorruptMessage) => self.take_step(key, Err(text)),
             // The latter means that the topic has been opened.
             _ if is_transient(cause) || cause.is(PolicyViolation) => {

@@ -129,13 +129,13 @@ impl Link {
         source.set_timeout(CALL_TIMEOUT);
         target.set_timeout(CALL_TIMEOUT);
         Ok(Self {
+            registries: Registries::from_options(options, &mut target)?,
             source,
             target,
             source_id: source_id.into(),
             principal: Arc::default(),
             selection,
             notices: Notices::default(),
-            registries: Registries::from_options(options)?,
         })
     }
 

@@ -112,7 +112,7 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
         return describe::run(&mut target, &selection, &options, out);
     }
     if options.has("fail-over") {
-        let registry = TargetRegistry::from_options(&options)?;
+        let registry = TargetRegistry::from_options(&options, &mut target)?;
         return opening::fail_over(&mut target, &selection, registry, timeout, out);
     }
     let connect = || Link::connect(&options, target, selection);

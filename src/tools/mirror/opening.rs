@@ -54,7 +54,7 @@ struct CutOver {
     copier: Copier,
     /// The source's ends, and since when each has stood still.
     ends: BTreeMap<TopicPartition, (Offset, Instant)>,
-    schemas_summary: Option<String>,
+    schemas_summary: Vec<String>,
 }
 
 pub fn cut_over(
@@ -64,7 +64,7 @@ pub fn cut_over(
     out: &mut Output,
 ) -> ToolResult {
     let start = Instant::now();
-    let mut cut_over = CutOver { copier, ends: BTreeMap::new(), schemas_summary: None };
+    let mut cut_over = CutOver { copier, ends: BTreeMap::new(), schemas_summary: Vec::new() };
     let mut next_explanation = EXPLANATION_DELAY;
     let adopted_count = loop {
         cut_over.copier.maintain(out)?;
@@ -111,7 +111,12 @@ impl CutOver {
         self.copier.link.forget_outages();
         self.check_equal_and_quiet()?;
         if self.copier.copies.is_empty() {
-            // An earlier run may have lacked the right to see some ids.
+            // An earlier run may have lacked the registries, or the right to see some ids.
+            if let Some(registries) = &mut self.copier.link.registries
+                && registries.target.is_closed()?
+            {
+                self.copy_schemas()?;
+            }
             let states = transactions::describe_all(&mut self.copier.link)?;
             return Ok(transactions::adopt(&mut self.copier.link, &states)?);
         }
@@ -138,14 +143,19 @@ impl CutOver {
         let (survey, mut differences) = copy_groups(&mut self.copier, &ends)?;
         survey.check()?;
         differences.extend(survey.differences());
-        if let Some(registries) = &mut self.copier.link.registries {
-            self.schemas_summary = Some(registries.copy_all()?.map_err(Obstacle::Failure)?);
-        }
+        self.copy_schemas()?;
         let adopted_count = transactions::adopt(&mut self.copier.link, &states)?;
         self.copier.compare()?;
         self.check_equal_and_quiet()?;
         differences.iter().for_each(print_warning);
         Ok(adopted_count)
+    }
+
+    fn copy_schemas(&mut self) -> Result<(), Obstacle> {
+        if let Some(registries) = &mut self.copier.link.registries {
+            self.schemas_summary = registries.copy_all()?.map_err(Obstacle::Failure)?;
+        }
+        Ok(())
     }
 
     /// A topic that `--truncate` has closed may have deleted more than its new source has.
@@ -273,6 +283,11 @@ pub fn fail_over(
     if let Err(cause) = list_log_ends(admin, &names).and_then(|ends| groups::rewind(admin, &ends)) {
         print_warning(format!("Cannot check the groups' offsets. {}", cause.message));
     }
+    if registry.is_some() {
+        print_warning(
+            "The schemas of the last seconds may be missing. Their ids are not given out again.",
+        );
+    }
     open_registry(admin, registry.as_mut(), out)
 }
 
@@ -283,7 +298,7 @@ fn open_registry(
     out: &mut Output,
 ) -> ToolResult {
     let Some(registry) = registry else { return Ok(()) };
-    if target::overview(admin)?.topics.iter().any(|it| is_closed(it) && !it.is_sample) {
+    if target::has_closed_mirrors(admin)? {
         return writeln!(out, "The registry takes no new schemas until all topics are open.");
     }
     registry
@@ -338,7 +353,7 @@ pub fn copy(
     let link = &mut copier.link;
     if let Some(registries) = &mut link.registries {
         match registries.copy_all()? {
-            Ok(summary) => writeln!(out, "{summary}")?,
+            Ok(summary) => summary.iter().try_for_each(|it| writeln!(out, "{it}"))?,
             Err(problems) => failures.extend(problems),
         }
         open_registry(&mut link.target, Some(&mut registries.target), out)?;

@@ -96,10 +96,16 @@ impl Plan {
             }
         }
         let (all, selection) = (self.link.source.list_topics()?, &self.link.selection);
-        let unselected = all.keys().filter(|it| !selection.matches(it) && !is_internal_topic(it));
+        let is_over_http = |name: &str| name == SCHEMAS_TOPIC && self.link.registries.is_some();
+        let unselected = all
+            .keys()
+            .filter(|it| !selection.matches(it) && !is_internal_topic(it) && !is_over_http(it));
         let (excluded, unmatched) = unselected.partition(|it| selection.excludes(it));
         for (names, reason) in [
-            (moved, "They have moved already."),
+            (
+                moved,
+                "They have moved already. --verify says whether the source has got more since.",
+            ),
             (excluded, "--exclude matches them."),
             (unmatched, "--topics does not match them."),
         ] {
@@ -151,8 +157,10 @@ impl Plan {
             }
         }
         let topics = count_of(self.topics.len(), "topic");
-        self.coming
-            .push(format!("{topics}, with records and settings: {}.", some_of(self.topics.keys())));
+        self.coming.push(match some_of(self.topics.keys()) {
+            names if names.is_empty() => "No topic.".to_owned(),
+            names => format!("{topics}, with records and settings: {names}."),
+        });
         let tiered = some_of(&self.tiered);
         self.coming
             .extend((!tiered.is_empty()).then(|| format!("These will be tiered: {tiered}.")));

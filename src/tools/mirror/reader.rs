@@ -26,6 +26,8 @@ const FETCH_BYTES_MIN: i32 = 16 << 10;
 pub const PREFETCH_BYTES: i32 = 32 << 20;
 /// A batch that is larger than a quota's whole window never comes.
 const THROTTLE_PATIENCE: Duration = Duration::from_secs(120);
+const DOWNLOAD_PATIENCE: Duration = Duration::from_secs(60);
+const DOWNLOAD_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy)]
 pub enum Isolation {
@@ -55,6 +57,15 @@ pub fn bytes_of(data: &PartitionData) -> Bytes {
     }
 }
 
+/// Whether the broker has records at `offset`, but has sent none. It is still getting them from its bucket.
+fn is_pending(data: &PartitionData, offset: Offset, isolation: Isolation) -> bool {
+    let end = match isolation {
+        Isolation::Uncommitted => data.high_watermark,
+        Isolation::Committed => data.last_stable_offset,
+    };
+    offset < end && bytes_of(data).is_empty()
+}
+
 enum Answer {
     Data(Box<PartitionData>),
     Throttle(Duration),
@@ -68,6 +79,8 @@ pub struct LogReader<'a> {
     leader: Option<i32>,
     fetch_bytes: i32,
     prefetched: Option<Prefetched>,
+    /// An empty answer below the end is no gap, which only compaction leaves, so it is asked again.
+    pub awaits_downloads: bool,
 }
 
 /// What a `read_committed` consumer gets at an offset, or its error.
@@ -118,7 +131,8 @@ impl<'a> LogReader<'a> {
         topics: &Topics,
     ) -> Self {
         let leader = partition_of(topics, &partition).ok().map(|it| it.leader_id.0);
-        Self { side, admin, partition, leader, fetch_bytes: FETCH_BYTES, prefetched: None }
+        let (fetch_bytes, prefetched) = (FETCH_BYTES, None);
+        Self { side, admin, partition, leader, fetch_bytes, prefetched, awaits_downloads: false }
     }
 
     pub fn with_prefetched(self, prefetched: Option<Prefetched>) -> Self {
@@ -133,9 +147,22 @@ impl<'a> LogReader<'a> {
         offset: Offset,
         isolation: Isolation,
     ) -> Result<PartitionData, Exception> {
-        let deadline = Instant::now() + THROTTLE_PATIENCE;
-        while Instant::now() < deadline {
+        let start = Instant::now();
+        while start.elapsed() < THROTTLE_PATIENCE {
             match self.fetch_once(offset, isolation).map_err(self.side.blame())? {
+                Answer::Data(data)
+                    if self.awaits_downloads && is_pending(&data, offset, isolation) =>
+                {
+                    if start.elapsed() > DOWNLOAD_PATIENCE {
+                        let message =
+                            format!("No records come at offset {offset}. Is its bucket away?");
+                        let cause =
+                            Exception::from_code(ErrorCode::RequestTimedOut, Some(&message));
+                        return Err(self.side.blame()(cause));
+                    }
+                    std::thread::sleep(DOWNLOAD_PAUSE);
+                    continue;
+                }
                 Answer::Data(data) => return Ok(*data),
                 Answer::Throttle(time) => std::thread::sleep(time.min(THROTTLE_PATIENCE)),
             }

@@ -8,9 +8,10 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::{arguments, count_of, some_of};
+use crate::admin::Admin;
 use crate::client::registry::{RegistryClient, RegistryError};
 use crate::options::Options;
-use crate::{Exception, ToolResult};
+use crate::{Exception, ToolResult, ensure};
 use ottla_base::common::{IntoBTree, quoted};
 use ottla_registry::{context_of, subject_route};
 
@@ -28,7 +29,15 @@ const CONFIG_MEMBERS: [&str; 7] = [
     "validateNewSchemas",
 ];
 const IMPORT: &str = "IMPORT";
+/// Records may name schemas that the source has got since the last copy, so their ids are not given out here.
+const ID_GAP: i32 = 1_000;
+/// Importing a version of this subject makes the gap.
+const GAP_SUBJECT: &str = "ottla-mirror-id-gap";
+const UNLISTED: &str =
+    "aliases, and the settings of subjects without versions, which no registry lists";
 
+/// Says whether the move still goes on.
+pub type DueCheck<'a> = &'a mut dyn FnMut() -> Result<bool, Exception>;
 type Members = Map<String, Value>;
 /// By subject and number.
 type Versions = BTreeMap<(String, i32), Version>;
@@ -38,8 +47,9 @@ struct Version {
     subject: String,
     version: i32,
     id: i32,
-    #[serde(skip)]
-    is_deleted: bool,
+    /// Not every release marks the deleted ones in a list.
+    #[serde(rename = "deleted")]
+    is_deleted: Option<bool>,
     #[serde(flatten)]
     members: Members,
 }
@@ -47,6 +57,14 @@ struct Version {
 impl Version {
     fn key(&self) -> (String, i32) {
         (self.subject.clone(), self.version)
+    }
+
+    fn is_live(&self) -> bool {
+        self.is_deleted != Some(true)
+    }
+
+    fn route(&self) -> String {
+        format!("{}/versions/{}", subject_route(&self.subject), self.version)
     }
 
     fn content(&self) -> Members {
@@ -99,12 +117,32 @@ impl Survey {
     }
 
     fn missing(&self) -> impl Iterator<Item = &Version> {
-        self.theirs.iter().filter(|(key, _)| !self.ours.contains_key(key)).map(|it| it.1)
+        let lacks = |it: &Version| {
+            self.ours.get(&it.key()).is_none_or(|ours| it.is_live() && !ours.is_live())
+        };
+        self.theirs.values().filter(move |it| lacks(it))
     }
 
     fn undeleted(&self) -> impl Iterator<Item = &Version> {
-        let is_live = |it: &Version| self.ours.get(&it.key()).is_none_or(|ours| !ours.is_deleted);
-        self.theirs.values().filter(move |it| it.is_deleted && is_live(it))
+        let is_live_here = |it: &Version| self.ours.get(&it.key()).is_none_or(Version::is_live);
+        self.theirs.values().filter(move |it| !it.is_live() && is_live_here(it))
+    }
+
+    /// Says how the registries compare once nothing is missing.
+    fn summary(&self) -> Vec<String> {
+        let versions = count_of(self.version_count(), "schema version");
+        let own =
+            self.ours.iter().filter(|(key, it)| it.is_live() && !self.theirs.contains_key(key));
+        let own =
+            some_of(own.map(|((subject, number), _)| format!("{} {number}", quoted(subject))));
+        let comparison = match own.is_empty() {
+            true => format!("Equal: {versions}."),
+            false => format!(
+                "The target has the source's {versions}, and also these of its own, which may be the latest: {own}."
+            ),
+        };
+        let rules = self.describe_rules().map(|it| format!("Not copied: {it}"));
+        [comparison, format!("Not copied: {UNLISTED}.")].into_iter().chain(rules).collect()
     }
 }
 
@@ -136,6 +174,11 @@ impl Registry {
         self.client.send(method, path, body).map(drop).map_err(|error| self.explain(&error))
     }
 
+    fn cluster_id(&mut self) -> Result<Option<String>, Exception> {
+        let answer = self.find("/v1/metadata/id", None)?.unwrap_or_default();
+        Ok(answer["scope"]["clusters"]["kafka-cluster"].as_str().map(str::to_owned))
+    }
+
     /// As they are written before a subject. An older registry has only the default one.
     fn contexts(&mut self) -> Result<BTreeSet<String>, Exception> {
         let names = self.find("/contexts", None)?.unwrap_or_default();
@@ -162,15 +205,20 @@ impl Registry {
         }
     }
 
-    /// Old records may need the deleted ones. Not every release marks those in a list.
+    /// Old records may need the deleted ones too.
     fn versions(&mut self) -> Result<Versions, Exception> {
         let mut versions = Versions::new();
         for context in self.contexts()? {
             let prefix = format!("&subjectPrefix={}", encoded(&context));
-            let all = self.list(&format!("{prefix}&deleted=true"))?;
-            versions
-                .extend(all.into_iter().map(|it| (it.key(), Version { is_deleted: true, ..it })));
-            versions.extend(self.list(&prefix)?.into_iter().map(|it| (it.key(), it)));
+            let mut all = self.list(&format!("{prefix}&deleted=true"))?;
+            if all.iter().any(|it| it.is_deleted.is_none()) {
+                let live = self.list(&prefix)?.iter().map(Version::key).into_btree_set();
+                // A deletion between two pages hides a live one.
+                for version in all.iter_mut().filter(|it| !live.contains(&it.key())) {
+                    version.is_deleted = Some(self.find(&version.route(), None)?.is_none());
+                }
+            }
+            versions.extend(all.into_iter().map(|it| (it.key(), it)));
         }
         Ok(versions)
     }
@@ -232,25 +280,59 @@ pub fn is_over_http(options: &Options) -> bool {
 pub struct TargetRegistry(Registry);
 
 impl TargetRegistry {
-    pub fn from_options(options: &Options) -> ToolResult<Option<Self>> {
-        let client = || arguments::registry(options, "registry", "command-config");
-        let client = is_over_http(options).then(client).transpose()?;
-        Ok(client.map(|client| Self(Registry { client, side: "target" })))
+    /// Fails unless it is the registry of the `target`, or production's could be closed by a slip.
+    pub fn from_options(options: &Options, target: &mut Admin) -> ToolResult<Option<Self>> {
+        if !is_over_http(options) {
+            return Ok(None);
+        }
+        let client = arguments::registry(options, "registry", "command-config")?;
+        let mut registry = Registry { client, side: "target" };
+        let found = registry.cluster_id()?;
+        let message = "--registry is not the registry of --bootstrap-server. Are the URLs swapped?";
+        ensure(found.is_some() && found == target.cluster()?.id, message)?;
+        Ok(Some(Self(registry)))
+    }
+
+    pub fn is_closed(&mut self) -> Result<bool, Exception> {
+        self.0.is_closed("")
     }
 
     /// Lets clients register schemas.
     pub fn open(&mut self) -> Result<(), Exception> {
+        let versions = self.0.versions()?;
         for context in self.0.contexts()? {
-            if self.0.is_closed(&context)? {
-                let mode = json!({ "mode": "READWRITE" });
-                self.0.change("PUT", &route("/mode", &context), Some(&mode))?;
+            if !self.0.is_closed(&context)? {
+                continue;
             }
+            let subject = format!("{context}{GAP_SUBJECT}");
+            let own = versions.values().filter(|it| context_of(&it.subject) == context);
+            let highest_id =
+                own.filter(|it| it.subject != subject).map(|it| it.id).fold(0, i32::max);
+            self.skip_ids(&subject, highest_id.saturating_add(ID_GAP))?;
+            self.0.change(
+                "PUT",
+                &route("/mode", &context),
+                Some(&json!({ "mode": "READWRITE" })),
+            )?;
         }
         Ok(())
     }
 
-    pub fn close(&mut self, context: &str) -> Result<(), Exception> {
-        if self.0.is_closed(context)? {
+    /// A registry gives out no id below one that it has had.
+    fn skip_ids(&mut self, subject: &str, id: i32) -> Result<(), Exception> {
+        let (path, import) = (subject_route(subject), json!({ "schema": "\"null\"", "id": id }));
+        match self.0.client.call(&format!("{path}/versions"), Some(&import)) {
+            // A schema has that id, so they are skipped already.
+            Err(RegistryError::Refusal { code: 42205, .. }) => return Ok(()),
+            result => result.map_err(|error| self.0.explain(&error))?,
+        };
+        self.0.change("DELETE", &path, None)?;
+        self.0.change("DELETE", &format!("{path}?permanent=true"), None)
+    }
+
+    /// Topics are opened before the registry, so asking `is_due` last keeps this from undoing a cut-over.
+    pub fn close(&mut self, context: &str, is_due: DueCheck<'_>) -> Result<(), Exception> {
+        if self.0.is_closed(context)? || !is_due()? {
             return Ok(());
         }
         // Without `force`, this would be refused, or would erase the deleted versions.
@@ -265,10 +347,14 @@ pub struct Registries {
 }
 
 impl Registries {
-    pub fn from_options(options: &Options) -> ToolResult<Option<Self>> {
-        let Some(target) = TargetRegistry::from_options(options)? else { return Ok(None) };
+    pub fn from_options(options: &Options, admin: &mut Admin) -> ToolResult<Option<Self>> {
+        let Some(target) = TargetRegistry::from_options(options, admin)? else { return Ok(None) };
         let client = arguments::registry(options, "source-registry", "source-config")?;
-        Ok(Some(Self { source: Registry { client, side: "source" }, target }))
+        let mut source = Registry { client, side: "source" };
+        // Another vendor's need not tell its cluster.
+        let is_same = source.cluster_id().ok().flatten() == admin.cluster()?.id;
+        ensure(!is_same, "--source-registry is the target's own registry.")?;
+        Ok(Some(Self { source, target }))
     }
 
     pub fn survey(&mut self) -> Result<Survey, Exception> {
@@ -290,6 +376,9 @@ impl Registries {
                 )));
             }
         }
+        if let Some(last) = conflicts.last_mut() {
+            *last += " Delete such versions on the target, and then again with permanent=true.";
+        }
         Ok(Survey { theirs, ours, conflicts })
     }
 
@@ -310,10 +399,14 @@ impl Registries {
 
     /// Returns a line for each version that cannot be copied. A version that the source has deleted for
     /// good stays.
-    pub fn copy_versions(&mut self, survey: &Survey) -> Result<Vec<String>, Exception> {
+    pub fn copy_versions(
+        &mut self,
+        survey: &Survey,
+        is_due: DueCheck<'_>,
+    ) -> Result<Vec<String>, Exception> {
         let mut missing = Vec::from_iter(survey.missing());
         for context in missing.iter().map(|it| context_of(&it.subject)).into_btree_set() {
-            self.target.close(context)?;
+            self.target.close(context, is_due)?;
         }
         missing.sort_by_key(|it| it.id);
         let mut problems = survey.conflicts.clone();
@@ -321,42 +414,54 @@ impl Registries {
             client.call(&format!("{}/versions", subject_route(&it.subject)), Some(&it.request()))
         })?);
         if problems.is_empty() {
-            problems = self.target.0.change_all(survey.undeleted().collect(), |client, it| {
-                let path = format!("{}/versions/{}", subject_route(&it.subject), it.version);
-                client.send("DELETE", &path, None)
-            })?;
+            let undeleted = survey.undeleted().collect();
+            problems = self
+                .target
+                .0
+                .change_all(undeleted, |client, it| client.send("DELETE", &it.route(), None))?;
         }
         Ok(problems)
     }
 
-    /// Copies the versions and then the configs, which take a request for each subject. Returns a summary,
-    /// or the problems.
-    pub fn copy_all(&mut self) -> Result<Result<String, Vec<String>>, Exception> {
+    /// This takes requests for each subject.
+    pub fn copy_configs(&mut self, survey: &Survey, is_due: DueCheck<'_>) -> Result<(), Exception> {
+        let changes = self.find_other_configs(survey)?;
+        if changes.is_empty() || !is_due()? {
+            return Ok(());
+        }
+        for (scope, members) in changes {
+            match members.values().all(Value::is_null) {
+                true => self.target.0.change("DELETE", &route("/config", scope), None)?,
+                false => {
+                    self.target.0.change("PUT", &route("/config", scope), Some(&members.into()))?
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a summary, or the problems.
+    pub fn copy_all(&mut self) -> Result<Result<Vec<String>, Vec<String>>, Exception> {
         let survey = self.survey()?;
-        let problems = self.copy_versions(&survey)?;
+        let problems = self.copy_versions(&survey, &mut || Ok(true))?;
         if !problems.is_empty() {
             return Ok(Err(problems));
         }
-        for (scope, config) in self.find_other_configs(&survey)? {
-            self.target.0.change("PUT", &route("/config", scope), Some(&config.into()))?;
-        }
-        let versions = count_of(survey.version_count(), "schema version");
-        let rules = survey.describe_rules().map(|it| format!(" Not copied: {it}"));
-        Ok(Ok(format!("The registry has the source's {versions}.{}", rules.unwrap_or_default())))
+        self.copy_configs(&survey, &mut || Ok(true))?;
+        Ok(Ok(survey.summary()))
     }
 
-    /// The source's configs of which the target lacks a member.
+    /// The source's configs that the target's differ from, with a null for each member that it has besides.
     fn find_other_configs<'a>(
         &mut self,
         survey: &'a Survey,
     ) -> Result<Vec<(&'a str, Members)>, Exception> {
         let mut configs = Vec::new();
         for scope in survey.scopes() {
-            let theirs = self.source.config(scope)?;
-            let ours =
-                if theirs.is_empty() { Members::new() } else { self.target.0.config(scope)? };
-            if theirs.iter().any(|(name, value)| ours.get(name) != Some(value)) {
-                configs.push((scope, theirs));
+            let (theirs, ours) = (self.source.config(scope)?, self.target.0.config(scope)?);
+            if theirs != ours {
+                let removals = ours.into_iter().map(|(name, _)| (name, Value::Null));
+                configs.push((scope, removals.chain(theirs).collect()));
             }
         }
         Ok(configs)
@@ -369,10 +474,7 @@ impl Registries {
         differences.extend(survey.missing().map(|it| it.describe("is not on the target.")));
         let undeleted = survey.undeleted().filter(|it| survey.ours.contains_key(&it.key()));
         differences.extend(undeleted.map(|it| it.describe("is deleted only at the source.")));
-        let versions = count_of(survey.version_count(), "schema version");
-        let mut lines =
-            Vec::from_iter(differences.is_empty().then(|| format!("Equal: {versions}.")));
-        lines.extend(survey.describe_rules().map(|it| format!("Not copied: {it}")));
+        let mut lines = if differences.is_empty() { survey.summary() } else { Vec::new() };
         let name =
             |scope: &str| if scope.is_empty() { "the registry".into() } else { quoted(scope) };
         let scopes = some_of(self.find_other_configs(&survey)?.iter().map(|it| name(it.0)));

@@ -73,6 +73,7 @@ type Changes = BTreeMap<String, Option<String>>;
 pub struct SettingsResult {
     pub tombstone_retention_ms: Option<i64>,
     pub batch_bytes_max: Option<usize>,
+    pub is_tiered: bool,
     /// Why the topic might keep other records on the target, once it is open.
     pub problem: Option<String>,
 }
@@ -91,12 +92,15 @@ impl Settings {
         Self { values, local_values }
     }
 
+    fn is_tiered(&self) -> bool {
+        self.local_values.get(REMOTE_STORAGE_KEY).is_some_and(|it| it.value == "true")
+    }
+
     /// Whether the copy of the topic `name` with these settings is to be tiered.
     pub fn wants_tiering(&self, name: &str, tiering: Tiering) -> bool {
-        let switch = self.local_values.get(REMOTE_STORAGE_KEY);
         match tiering {
             Tiering::None => false,
-            Tiering::AsAtSource => switch.is_some_and(|it| it.value == "true"),
+            Tiering::AsAtSource => self.is_tiered(),
             Tiering::All => !self.is_compacted() && name != SCHEMAS_TOPIC,
         }
     }
@@ -157,6 +161,15 @@ impl Settings {
                 changes.insert(key.clone(), None);
             }
         }
+        // The target refuses a retention below its local one.
+        let limit = |it: Option<&Setting>| it?.value.parse::<u64>().ok();
+        for (key, local_key) in RETENTION_KEYS.into_iter().zip(LOCAL_RETENTION_KEYS) {
+            let total = limit(self.values.get(key)).filter(|_| changes.contains_key(key));
+            if total.is_some() && total < limit(target.local_values.get(local_key)) {
+                let own = limit(self.local_values.get(local_key)).filter(|it| Some(*it) <= total);
+                changes.insert(local_key.to_owned(), own.or(total).map(|it| it.to_string()));
+            }
+        }
         changes
     }
 
@@ -195,7 +208,8 @@ pub fn copy(
                 let tiered = theirs.as_ref().ok().filter(|it| it.wants_tiering(name, tiering));
                 let changes = tiered.map(|it| it.tiering_for(&ours)).unwrap_or_default();
                 let result = copy_topic(link, name, theirs, &ours, retention)?;
-                tier_topic(link, name, &changes).map(|()| result)
+                let is_tiered = tier_topic(link, name, &changes)? || ours.is_tiered();
+                Ok(SettingsResult { is_tiered, ..result })
             });
             let result = result
                 .map_err(about(&format!("Cannot copy the settings of {name} to the target")))?;
@@ -206,16 +220,17 @@ pub fn copy(
     Ok(results)
 }
 
-fn tier_topic(link: &mut Link, name: &str, changes: &[AlterableConfig]) -> Result<(), Exception> {
+/// Returns whether this has tiered it.
+fn tier_topic(link: &mut Link, name: &str, changes: &[AlterableConfig]) -> Result<bool, Exception> {
     if changes.is_empty() {
-        return Ok(());
+        return Ok(false);
     }
     match link.target.alter_configs(RequestTarget::Any, ResourceType::Topic, name, changes) {
         Err(cause) if !is_transient(&cause) => {
             link.notices.warn_once(format!("{name}: {UNTIERED} {}", cause.message));
-            Ok(())
+            Ok(false)
         }
-        result => result,
+        result => result.map(|()| true),
     }
 }
 
@@ -259,8 +274,9 @@ fn copy_topic(
     for change in changes.chunks(1) {
         match alter(change) {
             Err(cause) if cause.is(ErrorCode::InvalidConfig) => {
+                let remedy = if ours.is_tiered() { ", or the copy's tiering" } else { "" };
                 let problem = format!(
-                    "The target refuses its {}; change that at the source. {}",
+                    "The target refuses its {}; change that at the source{remedy}. {}",
                     change[0].name, cause.message
                 );
                 result.problem = Some(problem);
@@ -300,6 +316,11 @@ mod tests {
             ("retention.ms=7", "retention.ms=7", ""),
             ("!flush.ms=1 !unknown=1", "flush.ms=1", "flush.ms=1"),
             ("flush.ms=1", "!flush.ms=2 !own=1", "flush.ms="),
+            (
+                "retention.ms=5 local.retention.ms=2",
+                "retention.ms=9 !local.retention.ms=7",
+                "local.retention.ms=2retention.ms=5",
+            ),
             ("!min.insync.replicas=2", "min.insync.replicas=1", ""),
             (
                 "message.timestamp.difference.max.ms=9",

@@ -75,6 +75,11 @@ pub fn overview(admin: &mut Admin) -> Result<OttlaMirrorResponse, Exception> {
     call(admin, RequestTarget::Any, &MirrorOperation::Describe.request())
 }
 
+/// Whether any move or standby still goes on, also one of other topics.
+pub fn has_closed_mirrors(admin: &mut Admin) -> Result<bool, Exception> {
+    Ok(overview(admin)?.topics.iter().any(|it| is_closed(it) && !it.is_sample))
+}
+
 /// What the metadata says.
 pub fn list(admin: &mut Admin, selection: &Selection) -> Result<Copies, Exception> {
     let topics = overview(admin)?.topics.into_iter().filter(|it| selection.matches(&it.name));

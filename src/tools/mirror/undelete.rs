@@ -15,8 +15,9 @@ use uuid::Uuid;
 
 use super::admission::declaration_of;
 use super::interruption::InterruptionNotice;
-use super::link::{Selection, list_log_ends, list_offsets};
+use super::link::{Selection, about, list_log_ends, list_offsets};
 use super::progress::print_warning;
+use super::settings::UNTIERED;
 use super::target::{self, is_closed, partitions_of};
 use super::{count_of, ensure_none, groups, opening, some_of};
 use crate::admin::{
@@ -26,6 +27,7 @@ use crate::admin::{
 use crate::{Exception, Output, ToolError, ToolResult, ensure};
 use ottla_base::common::{Offset, TopicPartition, quoted};
 use ottla_config::Moment;
+use ottla_metadata::REMOTE_STORAGE_KEY;
 use ottla_protocol::batch::batches;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::ottla_mirror::*;
@@ -86,6 +88,14 @@ pub fn run(admin: Admin, topic: &PastTopic, read: ChunkReader<'_>, out: &mut Out
     let count: i64 = topic.offsets.iter().map(|it| it.end - it.start).sum();
     let (offsets, moment) = (count_of(count as usize, "offset"), topic.moment);
     writeln!(out, "{name} is back as of {moment}, with {offsets}. Its retention is off.")?;
+    writeln!(out, "It lacks the records that were not uploaded by then.")?;
+    let emptied = topic.offsets.iter().enumerate().filter(|(_, it)| it.is_empty() && it.end > 0);
+    let emptied = some_of(emptied.map(|it| it.0));
+    if !emptied.is_empty() {
+        print_warning(format!(
+            "The partitions {emptied} were emptied before that time. An earlier one may have their records."
+        ));
+    }
     summary.iter().try_for_each(|line| writeln!(out, "{line}"))
 }
 
@@ -113,12 +123,22 @@ impl Undeletion<'_> {
             (None, None) => {}
         }
         let partition = SourcePartition::default().with_leader_epoch(*leader_epoch);
-        let factor = self.admin.cluster()?.nodes.len().min(*replication_factor);
-        let declaration = SourceTopic::default()
+        let mut declaration = SourceTopic::default()
             .with_name(name.as_str().into())
             .with_partitions(vec![partition; self.partition_count])
-            .with_replication_factor(factor as i32);
-        self.change(MirrorOperation::DeclareSample, declaration)?;
+            .with_replication_factor(*replication_factor as i32);
+        // Brokers that are only down get replicas too, so the controller has to say that there are too few.
+        let broker_count = self.admin.cluster()?.nodes.len();
+        let mut result = self.change(MirrorOperation::DeclareSample, declaration.clone());
+        if result.is_err() && broker_count < *replication_factor {
+            declaration.replication_factor = broker_count as i32;
+            result = self.change(MirrorOperation::DeclareSample, declaration).inspect(|()| {
+                print_warning(format!(
+                    "{name} had {replication_factor} replicas, and gets only {broker_count}."
+                ));
+            });
+        }
+        result?;
         Ok(self.await_copy(|it| it.is_sample)?.topic_id)
     }
 
@@ -208,8 +228,19 @@ impl Undeletion<'_> {
 
     fn configure(&mut self) -> ToolResult {
         let PastTopic { name, settings, .. } = self.topic;
-        let changes = Vec::from_iter(settings.iter().map(|(key, value)| set_config(key, value)));
-        Ok(self.admin.alter_configs(RequestTarget::Any, ResourceType::Topic, name, &changes)?)
+        let mut changes =
+            Vec::from_iter(settings.iter().map(|(key, value)| set_config(key, value)));
+        let tiering =
+            Vec::from_iter(changes.extract_if(.., |it| it.name.as_str() == REMOTE_STORAGE_KEY));
+        let mut alter = |changes| {
+            self.admin.alter_configs(RequestTarget::Any, ResourceType::Topic, name, changes)
+        };
+        alter(&changes)
+            .map_err(about("Cannot set its settings, which needs ALTER_CONFIGS on it"))?;
+        if let Some(Err(cause)) = (!tiering.is_empty()).then(|| alter(&tiering)) {
+            print_warning(format!("{name}: {UNTIERED} {}", cause.message));
+        }
+        Ok(())
     }
 
     /// Returns lines that say which groups have got their offsets.
@@ -361,7 +392,13 @@ impl Filler<'_> {
             *known_leader = Some(leader);
             Ok(result)
         });
-        result.map_err(|cause| ToolError::message(format!("{name}: {}", cause.message)))
+        let hint = match request.appends[0].batches.len() {
+            ..=APPEND_BYTES => String::new(),
+            bytes => format!(
+                " Does a batch of {bytes} bytes fit into the memory ceiling and socket.request.max.bytes?"
+            ),
+        };
+        result.map_err(|cause| ToolError::message(format!("{name}: {}{hint}", cause.message)))
     }
 }
 

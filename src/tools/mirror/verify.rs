@@ -67,7 +67,10 @@ pub fn run(mut link: Link, options: &Options, out: &mut Output) -> ToolResult {
     });
     let mut differences = link.selection.find_missing(&theirs);
     let missing = theirs.keys().filter(|name| !copies.contains_key(name.as_str()));
-    differences.extend(missing.map(|name| format!("{name}: The target has no copy of it.")));
+    differences.extend(missing.map(|name| match ours.contains_key(name) {
+        true => format!("{name}: The target's topic of this name is no copy of it."),
+        false => format!("{name}: The target has no copy of it."),
+    }));
     let (leads, closed) = Default::default();
     let mut verifier = Verifier { ours, link, theirs, differences, lag: 0, leads, closed };
     for (name, copy) in &copies {
@@ -234,6 +237,8 @@ impl Verifier {
         let Link { source, target, .. } = &mut self.link;
         let source = &mut LogReader::new(Side::Source, source, name.clone(), &self.theirs);
         let target = &mut LogReader::new(Side::Target, target, name.clone(), &self.ours);
+        source.awaits_downloads = comparison == Comparison::Batches;
+        target.awaits_downloads = comparison == Comparison::Batches;
         let common = ours.start.max(theirs.start)..ours.end.min(theirs.end);
         let difference = match comparison {
             // A topic that this user may not read must not pass as equal.
