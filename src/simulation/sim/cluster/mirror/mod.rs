@@ -164,7 +164,12 @@ impl Mirror {
         }
         cluster.start_complete().await;
         written.extend(write_own(cluster.client(), SHARED_IDS[1 - early], 2).await);
-        let last = lock(&self.source).last_batch_of(FOREIGN_ID).cloned();
+        // A tiered log that is cut among its evicted records forgets its producers.
+        let is_forgotten = {
+            let partition = &cluster.observer().records[KEY];
+            partition.is_in_bucket() && partition.may_have_forgotten(ProducerId(FOREIGN_ID))
+        };
+        let last = lock(&self.source).last_batch_of(FOREIGN_ID).filter(|_| !is_forgotten).cloned();
         if opening == FailOver {
             written.extend(write_own(cluster.client(), FOREIGN_ID, 2).await);
         } else if let Some((header, batch)) =
