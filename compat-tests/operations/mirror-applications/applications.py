@@ -80,7 +80,8 @@ def job_is_rehearsed_and_moved(kafka, job):
     bucket, pointer = WORK / f"{job.name}-bucket", WORK / f"{job.name}.savepoint"
     bucket.mkdir()
     settings = {"ottla.remote.url": f"file://{bucket}", "ottla.remote.upload.interval.ms": 500, "remote.log.manager.task.interval.ms": 500}
-    settings |= {"log.local.retention.ms": 1, "default.replication.factor": 2, "ottla.balancer.enable": "true", "ottla.balancer.delay.ms": 0}
+    settings |= {"log.local.retention.ms": 1, "default.replication.factor": 2}
+    settings |= {"ottla.balancer.enable": "true", "ottla.balancer.delay.ms": 1000}
     job.run_before_move(kafka)
     savepoint = pointer.read_text()
     with start_ottla(settings, "--brokers=3") as ottla:

@@ -11,7 +11,8 @@ from verdicts import Shared, check, check_each, finish
 with Shared(start_kafka, os.environ["KAFKA"]) as kafka:
     for naming in ("incrementing", "pooling"):
         check(f"flink/goes_on_with_{naming}_ids", job_goes_on, kafka, sums("flink", naming, naming.upper()))
-    check("flink/is_rehearsed_and_moved_into_a_tiered_cluster", job_is_rehearsed_and_moved, kafka, sums("flink", "rehearsed", "INCREMENTING"))
+    job = sums("flink", "rehearsed", "INCREMENTING")
+    check("flink/is_rehearsed_and_moved_into_a_tiered_cluster", job_is_rehearsed_and_moved, kafka, job)
     check("flink/fails_without_its_ids", flink_needs_its_ids, kafka)
     for protocol in ("classic", "streams"):
         check(f"streams/goes_on_in_a_{protocol}_group", job_goes_on, kafka, sums("streams", protocol, protocol))

@@ -92,7 +92,8 @@ def a_tiered_primary_returns_and_its_bucket_keeps_what_the_standby_never_got() -
         way_back.run("--cut-over")
         primary.wait_for_eviction("a")
         expect(primary.values("a"), dict(enumerate("012345")))
-        dump = [binary(), "tools", "dump-log", "--print-data-log", "--files", ",".join(map(str, sorted(primary.folder.glob("cut/**/*.log"))))]
+        files = ",".join(map(str, sorted(primary.folder.glob("cut/**/*.log"))))
+        dump = [binary(), "tools", "dump-log", "--print-data-log", "--files", files]
         expect(re.findall(r"payload: (.)", subprocess.check_output(dump, text=True)), ["x", "y"])
 
 
@@ -133,7 +134,8 @@ def a_deleted_topic_returns_with_its_offsets_a_new_id_and_no_retention() -> None
         expect_words(site.undelete("--topic a"), "a is back as of", "Aborted the transaction", "readers")
         expect(site.values("a"), {1: "1", 2: "2", 3: "3"})
         expect(site.commits("readers"), [(2, -1, "readers")])
-        expect(site.overrides("a"), {"cleanup.policy": "delete", "max.message.bytes": "5000", "retention.bytes": "-1", "retention.ms": "-1"})
+        overrides = {"cleanup.policy": "delete", "max.message.bytes": "5000", "retention.bytes": "-1", "retention.ms": "-1"}
+        expect(site.overrides("a"), overrides)
         assert ask.metadata(site.external, ["a"]).topics[0].topic_id != old_id
         site.seed("a", "6")
         expect_words(site.undelete("--topic a", 1), "a-0 has records", "--as")

@@ -78,7 +78,7 @@ def verify_compares_what_the_way_back_has_written(source, target, link):
     copy_back(source, target)
     for topic, partition in places.items():
         target.seed(topic, "zz", key="key", partition=partition)
-    expect_words(link.run("--verify"), "Verified 3 topics", "lag of 0")
+    expect_words(link.run("--verify"), "Verified 3 topics", "The source lacks the target's last 6 offsets")
     for topic, partition in places.items():
         source.seed(topic, "!", key="key", partition=partition)
     expect_words(link.refusal("--verify"), "a-0: The offsets 7 to 7", "b-1: The offsets 2 to 2", "new-0: The offsets 2 to 2")
@@ -132,7 +132,7 @@ def a_cut_that_a_full_disk_puts_off_is_a_failure_until_there_is_room(source, *_)
             with suppress(OSError):
                 (disk / "ballast").write_bytes(bytes(16 << 20))
             source.kit.restore("early")
-            link.wait_for_failure("a-0", "put off a cut. Is its disk full?")
+            link.wait_for_failure("a-0", "put off a cut. Is its disk full")
             (disk / "ballast").unlink()
             run.wait_for("3 to 4 are cut")
             wait_for_lag(link, "a-0", 0)

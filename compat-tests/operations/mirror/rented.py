@@ -100,7 +100,8 @@ class Platform(BaseHTTPRequestHandler):
         if self.path.endswith(("/token", "/security-credentials/")):
             body = "word"
         elif not query:
-            body = json.dumps({"AccessKeyId": "MACHINE", "SecretAccessKey": SECRETS["MACHINE"], "Token": "t", "Expiration": "2999-01-01T00:00:00Z"})
+            keys = {"AccessKeyId": "MACHINE", "SecretAccessKey": SECRETS["MACHINE"], "Token": "t"}
+            body = json.dumps(keys | {"Expiration": "2999-01-01T00:00:00Z"})
         elif len(self.server.paths) == 1:
             body = "<Code>Throttling</Code><Message>later</Message>"
         elif signer(self.headers["Host"], query) == "USER" and query["RoleArn"] == "arn:aws:iam::1:role/mover":
