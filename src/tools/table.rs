@@ -74,6 +74,8 @@ pub const TOOLS: &[Tool] = &[
         .with_summary("Print records as a member of a share group (a queue)"),
     tool("kafka-console-producer", Support::Main(producer::main))
         .with_summary("Send lines as records"),
+    tool("kafka-producer-perf-test", Support::Main(producer::perf::main))
+        .with_summary("Measure the throughput and latency of writes"),
 
     // Records with schemas.
     tool("kafka-avro-console-consumer", Support::Main(|words, out| consumer::schema_main(Avro, words, out)))
@@ -163,7 +165,6 @@ pub const TOOLS: &[Tool] = &[
     tool("connect-standalone", Support::JavaOnly),
     tool("kafka-consumer-perf-test", Support::JavaOnly),
     tool("kafka-e2e-latency", Support::JavaOnly),
-    tool("kafka-producer-perf-test", Support::JavaOnly),
     tool("kafka-share-consumer-perf-test", Support::JavaOnly),
     tool("kafka-verifiable-consumer", Support::JavaOnly),
     tool("kafka-verifiable-share-consumer", Support::JavaOnly),

@@ -21,9 +21,10 @@ use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::peer::{self, PeerRequest};
 use ottla_security::sasl::ClientStep;
+use rustix::event::{PollFd, PollFlags};
 
 use super::{AttemptError, str_bytes};
-use crate::client::transport::{Connector, Transport, is_readable};
+use crate::client::transport::{Connector, Transport, is_any_readable, is_readable};
 use crate::client::{ClientError, response};
 use crate::output::log;
 use crate::{Exception, java};
@@ -108,11 +109,21 @@ impl NodeConnection {
         self.last_use.elapsed() >= self.connector.tuning.idle_max
     }
 
+    pub fn is_login_due(&self) -> bool {
+        self.login_renewal.is_some_and(|it| it <= Instant::now())
+    }
+
+    /// Waits up to `timeout` until a response has begun to arrive on one of `connections`.
+    pub fn await_response(connections: &[&Self], timeout: Duration) -> bool {
+        let sockets = connections.iter().map(|it| PollFd::new(&it.transport.socket, PollFlags::IN));
+        connections.iter().any(|it| it.transport.stream.has_unread_bytes())
+            || is_any_readable(&mut Vec::from_iter(sockets), timeout)
+    }
+
     /// Renews the login if that is due. Returns `None` if a new connection is needed.
     pub(super) fn reuse(mut self) -> Option<Self> {
-        let is_usable = !self.is_idle()
-            && !self.is_closed()
-            && (self.login_renewal.is_none_or(|it| it > Instant::now()) || self.log_in().is_ok());
+        let is_usable =
+            !self.is_idle() && !self.is_closed() && (!self.is_login_due() || self.log_in().is_ok());
         is_usable.then_some(self)
     }
 

@@ -58,9 +58,20 @@ pub struct Transport {
     pub stream: Box<dyn Stream>,
 }
 
-pub trait Stream: Read + Write + Send {}
+pub trait Stream: Read + Write + Send {
+    /// Whether it has taken bytes from the socket that have not been read yet.
+    fn has_unread_bytes(&self) -> bool {
+        false
+    }
+}
 
-impl<T: Read + Write + Send> Stream for T {}
+impl Stream for TcpStream {}
+
+impl Stream for StreamOwned<ClientConnection, TcpStream> {
+    fn has_unread_bytes(&self) -> bool {
+        !self.conn.wants_read()
+    }
+}
 
 impl Connector {
     pub fn new(
@@ -138,6 +149,10 @@ impl Transport {
 
 /// Waits up to `timeout` until a read of `source` would not block.
 pub fn is_readable(source: &TcpStream, timeout: Duration) -> bool {
+    is_any_readable(&mut [PollFd::new(source, PollFlags::IN)], timeout)
+}
+
+pub fn is_any_readable(sources: &mut [PollFd<'_>], timeout: Duration) -> bool {
     let timeout = Timespec::try_from(timeout).unwrap_or_default();
-    poll(&mut [PollFd::new(source, PollFlags::IN)], Some(&timeout)).is_ok_and(|ready| ready > 0)
+    poll(sources, Some(&timeout)).is_ok_and(|ready| ready > 0)
 }

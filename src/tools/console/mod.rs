@@ -1,6 +1,7 @@
 //! `kafka-console-producer` and `kafka-console-consumer`. They share `client`, which is the admin
 //! client with the patience of a producer or consumer, `shutdown` and `telemetry`. `schemas/` makes
-//! Confluent's tools of them, and `rpk` drives them with its own formats.
+//! Confluent's tools of them, and `rpk` drives them with its own formats. The performance tests
+//! drive them too.
 
 mod client;
 pub mod consumer;
@@ -17,12 +18,15 @@ use ottla_protocol::error::ErrorCode;
 
 use super::client::properties::ClientProperties;
 use super::options::Options;
+use super::output::warn;
 use super::{Exception, ToolError, ToolResult};
 pub use client::Client;
 pub use shutdown::ShutdownSignal;
 
 /// How often an idle thread looks for a signal or for work that has become due.
 pub const IDLE_TICK: Duration = Duration::from_millis(25);
+/// What the performance tests print as MB.
+const MEGABYTE: f64 = 1024.0 * 1024.0;
 
 /// Returns the one of an option's two names that was used, or `first` if neither was.
 fn choose_option_name<'a>(
@@ -50,6 +54,13 @@ fn add_pairs(properties: &mut ClientProperties, pairs: &[&str]) {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
         properties.set(key, value);
     }
+}
+
+/// For `--print-metrics` of the performance tests.
+fn warn_of_missing_metrics() {
+    warn(
+        "Warning: --print-metrics has no effect, as this tool lacks the metrics of Java's client.",
+    );
 }
 
 fn unknown_class(class: &str, choices: impl Display) -> ToolError {

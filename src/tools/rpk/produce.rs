@@ -94,7 +94,7 @@ impl ProduceOptions {
             headers: self.header.clone(),
         };
         let fixed_partition = self.partition.and_then(|it| usize::try_from(it).ok());
-        producer.enqueue(&record, 0, input.partition.or(fixed_partition))
+        producer.enqueue(&record, 0, input.partition.or(fixed_partition)).map(drop)
     }
 }
 

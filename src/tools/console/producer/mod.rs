@@ -3,12 +3,15 @@
 //! `reader` makes records of the lines, `partitioner` chooses their `queue`, and `sender` takes the
 //! queues' batches to the leaders. As with Kafka's tool, a record that cannot be sent is reported on
 //! stderr, and changes the exit code only with `--sync`.
+//! `perf/` is `kafka-producer-perf-test`, which drives the same producer and adds a `transaction`.
 
 mod options;
 mod partitioner;
+pub mod perf;
 mod queue;
 mod reader;
 mod sender;
+mod transaction;
 
 use std::io::{self, BufReader, ErrorKind, IsTerminal, Read};
 use std::time::{Duration, Instant};
@@ -54,8 +57,15 @@ fn run(options: ProducerOptions, out: &mut Output) -> ToolResult {
     let ProducerOptions { mut parser, encoder, partitioner, sender, is_sync } = options;
     let shutdown = &ShutdownSignal::watch()?;
     let _telemetry = Telemetry::start(&sender.client, "producer")?;
-    let mut producer =
-        Producer { encoder, partitioner, sender, is_sync, shutdown, unsent_bytes: 0 };
+    let mut producer = Producer {
+        encoder,
+        partitioner,
+        sender,
+        is_sync,
+        shutdown,
+        unsent_bytes: 0,
+        step: Sender::send_ready,
+    };
     let result = producer.send_lines(&mut parser, out);
     result.and(producer.flush()).and(shutdown.check())
 }
@@ -78,6 +88,8 @@ pub struct Producer<'a> {
     shutdown: &'a ShutdownSignal,
     /// What has been appended since the sender last ran.
     unsent_bytes: usize,
+    /// How the sender runs: [`Sender::send_ready`] or [`Sender::poll`].
+    step: fn(&mut Sender, Duration),
 }
 
 impl<'a> Producer<'a> {
@@ -91,7 +103,15 @@ impl<'a> Producer<'a> {
         let mut sender = options::create_sender(bootstrap, properties, topic.to_owned())?;
         sender.receipts = Some(Vec::new());
         let partitioner = Partitioner::new(properties, sender.settings.batch_bytes_max)?;
-        Ok(Self { encoder: None, partitioner, sender, is_sync: true, shutdown, unsent_bytes: 0 })
+        Ok(Self {
+            encoder: None,
+            partitioner,
+            sender,
+            is_sync: true,
+            shutdown,
+            unsent_bytes: 0,
+            step: Sender::send_ready,
+        })
     }
 
     pub fn take_receipts(&mut self) -> Vec<Receipt> {
@@ -153,7 +173,7 @@ impl<'a> Producer<'a> {
 
     /// `excess` is the number of bytes that were truncated from the end of the value.
     fn send(&mut self, record: &ParsedRecord<'_>, excess: usize) -> ToolResult {
-        match self.enqueue(record, excess, None) {
+        match self.enqueue(record, excess, None).map(drop) {
             Err(ToolError::Exception(cause)) => {
                 let value_bytes = record.value.map(|it| it.len() + excess);
                 self.report(record.key.map(<[u8]>::len), value_bytes, &cause)
@@ -166,13 +186,13 @@ impl<'a> Producer<'a> {
         }
     }
 
-    /// Without a `partition`, the partitioner chooses one.
+    /// Without a `partition`, the partitioner chooses one. Returns the partition.
     pub fn enqueue(
         &mut self,
         record: &ParsedRecord<'_>,
         excess: usize,
         partition: Option<usize>,
-    ) -> ToolResult {
+    ) -> ToolResult<usize> {
         // The metadata may have expired while there was nothing to send.
         if self.sender.buffered_bytes == 0 && !self.sender.available_partitions.is_empty() {
             self.run_sender(Duration::ZERO)?;
@@ -210,7 +230,7 @@ impl<'a> Producer<'a> {
         }
         self.sender.append(partition, record, field_bytes);
         self.unsent_bytes += field_bytes;
-        Ok(())
+        Ok(partition)
     }
 
     /// Runs the sender until `condition` holds, or returns false after `max.block.ms`. The first
@@ -227,7 +247,7 @@ impl<'a> Producer<'a> {
             if !pause.is_zero() && Instant::now() >= end {
                 return Ok(false);
             }
-            std::thread::sleep(std::mem::replace(&mut pause, BUSY_TICK));
+            self.sender.await_response(std::mem::replace(&mut pause, BUSY_TICK));
             // Before there is anything to deliver, a silent broker must not outlast the deadline.
             self.sender.client.admin.deadline = Some(end).filter(|_| self.sender.queues.is_empty());
             let result = self.run_sender(Duration::ZERO);
@@ -255,7 +275,7 @@ impl<'a> Producer<'a> {
     pub fn flush(&mut self) -> ToolResult {
         let mut pause = Duration::ZERO;
         while self.sender.buffered_bytes > 0 {
-            std::thread::sleep(std::mem::replace(&mut pause, BUSY_TICK));
+            self.sender.await_response(std::mem::replace(&mut pause, BUSY_TICK));
             self.run_sender(Duration::ZERO)?;
         }
         Ok(())
@@ -263,7 +283,7 @@ impl<'a> Producer<'a> {
 
     fn run_sender(&mut self, linger: Duration) -> ToolResult {
         self.unsent_bytes = 0;
-        self.sender.send_ready(linger);
+        (self.step)(&mut self.sender, linger);
         for Rejection { batch, cause } in std::mem::take(&mut self.sender.rejections) {
             for record in records(&batch).flatten() {
                 self.report(

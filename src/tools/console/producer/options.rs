@@ -74,7 +74,7 @@ const SHORTHANDS: &[[&str; 2]] = &[
 
 /// `request.timeout.ms` is only 1.5 seconds by default, so the tool waits this much longer for a
 /// response than it lets the leader wait for its followers.
-const RESPONSE_MARGIN: Duration = Duration::from_secs(15);
+pub const RESPONSE_MARGIN: Duration = Duration::from_secs(15);
 
 const READERS: &[&str] =
     &["org.apache.kafka.tools.LineMessageReader", "kafka.tools.ConsoleProducer$LineMessageReader"];

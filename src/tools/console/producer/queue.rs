@@ -6,6 +6,7 @@
 //!   another only after the leader has said that it does not have the batch.
 //! - Only one batch is in flight until one has been acknowledged. A leader that does not know the
 //!   producer accepts any sequence number, so a later batch could overtake a rejected one.
+//! - After a failure, nothing is sent until all batches in flight have their results.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -29,16 +30,31 @@ pub struct PartitionQueue {
     pub size_bytes: usize,
     open_batch: Option<OpenBatch>,
     batches: VecDeque<Batch>,
+    /// How many of the first batches are in flight, or wait for the results of those that are.
+    sent_count: usize,
+    /// The results of the first batches, from a failure on.
+    results: Vec<Result<(), Exception>>,
     is_last_batch_acknowledged: bool,
+}
+
+/// What a measuring producer remembers of a record until its acknowledgement.
+#[derive(Clone, Copy)]
+pub struct Stamp {
+    pub start_us: u64,
+    pub value_bytes: u32,
+    pub is_steady: bool,
 }
 
 struct OpenBatch {
     builder: BatchBuilder,
+    is_full: bool,
+    stamps: Vec<Stamp>,
     creation: Instant,
 }
 
 struct Batch {
     bytes: Bytes,
+    stamps: Vec<Stamp>,
     uncompressed_bytes: usize,
     creation: Instant,
     retries: i64,
@@ -63,46 +79,87 @@ impl PartitionQueue {
         if size_bytes + super::RECORD_OVERHEAD_BYTES + field_bytes > settings.batch_bytes_max {
             self.close_batch(Duration::ZERO);
         }
-        let OpenBatch { builder, .. } = self.open_batch.get_or_insert_with(|| {
+        let OpenBatch { builder, is_full, .. } = self.open_batch.get_or_insert_with(|| {
             self.size_bytes += HEADER_BYTES;
             let builder = BatchBuilder::new(0).codec(settings.codec);
-            OpenBatch { builder, creation: Instant::now() }
+            // This marks a transactional batch. Its numbers are written when it is sent.
+            let builder = self.producer.into_iter().fold(builder, BatchBuilder::producer);
+            OpenBatch { builder, is_full: false, stamps: Vec::new(), creation: Instant::now() }
         });
         let now_ms = jiff::Timestamp::now().as_millisecond();
         let old_size_bytes = builder.size_bytes();
         builder.push(now_ms, record.key, record.value, &record.headers);
         self.size_bytes += builder.size_bytes() - old_size_bytes;
+        *is_full = builder.size_bytes() >= settings.batch_bytes_max;
+    }
+
+    /// Adds a stamp for the record that was appended last.
+    pub fn stamp(&mut self, stamp: Stamp) {
+        self.open_batch.iter_mut().for_each(|batch| batch.stamps.push(stamp));
+    }
+
+    /// Whether a batch is full, or is as old as `linger`.
+    pub fn is_due(&self, linger: Duration) -> bool {
+        self.has_unsent_batch()
+            || self
+                .open_batch
+                .as_ref()
+                .is_some_and(|it| it.is_full || it.creation.elapsed() >= linger)
+    }
+
+    pub fn has_unsent_batch(&self) -> bool {
+        self.batches.len() > self.sent_count
     }
 
     /// Makes the open batch ready to send if it is at least as old as `linger`.
     pub fn close_batch(&mut self, linger: Duration) {
         let batch = self.open_batch.take_if(|it| it.creation.elapsed() >= linger);
-        self.batches.extend(batch.map(|OpenBatch { builder, creation }| Batch {
+        self.batches.extend(batch.map(|OpenBatch { builder, stamps, creation, .. }| Batch {
             uncompressed_bytes: builder.size_bytes(),
             bytes: builder.build(),
+            stamps,
             creation,
             retries: 0,
             has_sequence: false,
         }));
     }
 
-    /// How many batches may be in flight together.
-    pub fn ready_count(&self, in_flight_max: usize) -> usize {
-        self.batches.len().min(if self.is_last_batch_acknowledged { in_flight_max } else { 1 })
+    /// Whether it has a leader and nothing that may be a retry.
+    pub fn is_healthy(&self) -> bool {
+        self.leader.is_some() && (self.is_last_batch_acknowledged || self.batches.is_empty())
     }
 
-    pub fn ready_batch_age(&self, index: usize) -> Duration {
-        self.batches[index].creation.elapsed()
+    /// Whether another batch may join those in flight.
+    pub fn has_room(&self) -> bool {
+        self.results.is_empty() && (self.is_last_batch_acknowledged || self.sent_count == 0)
     }
 
-    /// Returns a ready batch as it is sent. The batches must be asked for in their order.
-    pub fn ready_batch(&mut self, index: usize) -> Bytes {
-        let batch = &mut self.batches[index];
+    /// The size of the batch that may be sent now.
+    pub fn next_batch_bytes(&self) -> Option<usize> {
+        self.batches.get(self.sent_count).filter(|_| self.has_room()).map(|it| it.bytes.len())
+    }
+
+    /// Puts that batch in flight, and returns it with its age.
+    pub fn send_batch(&mut self) -> (Bytes, Duration) {
+        let batch = &mut self.batches[self.sent_count];
+        self.sent_count += 1;
         if let Some(producer) = self.producer.as_mut().filter(|_| !batch.has_sequence) {
             batch.has_sequence = true;
             batch.bytes = number_batch(&batch.bytes, producer).unwrap_or_default();
         }
-        batch.bytes.clone()
+        (batch.bytes.clone(), batch.creation.elapsed())
+    }
+
+    /// Takes the stamps of the batch whose result is next.
+    pub fn take_stamps(&mut self) -> Vec<Stamp> {
+        std::mem::take(&mut self.batches[self.results.len()].stamps)
+    }
+
+    /// Takes the result of the oldest batch in flight. Returns the results to [`Self::complete`].
+    pub fn land(&mut self, result: Result<(), Exception>) -> Option<Vec<Result<(), Exception>>> {
+        self.results.push(result);
+        let is_settled = self.results[0].is_ok() || self.results.len() == self.sent_count;
+        is_settled.then(|| std::mem::take(&mut self.results))
     }
 
     /// Takes the results of the first batches, which were in flight.
@@ -111,6 +168,7 @@ impl PartitionQueue {
         results: Vec<Result<(), Exception>>,
         retries: i64,
     ) -> Vec<Rejection> {
+        self.sent_count -= results.len();
         self.is_last_batch_acknowledged = results.iter().all(Result::is_ok);
         let mut rejections = Vec::new();
         // The batches before `index` stay for a retry.
@@ -118,10 +176,8 @@ impl PartitionQueue {
         for result in results {
             match result {
                 Err(cause) if self.may_retry(index, &cause, retries) => index += 1,
-                Err(cause) if !cause.is(ErrorCode::DuplicateSequenceNumber) => {
-                    rejections.push(Rejection { batch: self.remove(index), cause });
-                }
-                _ => drop(self.remove(index)),
+                Err(cause) => rejections.push(Rejection { batch: self.remove(index), cause }),
+                Ok(()) => drop(self.remove(index)),
             }
         }
         rejections
@@ -132,6 +188,10 @@ impl PartitionQueue {
             Some(ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId) => {
                 // No retry of an earlier batch will close the gap, so a new sequence begins.
                 if let (0, Some(producer)) = (index, self.producer) {
+                    // Only the coordinator may give a transaction another epoch.
+                    if producer.transactional {
+                        return false;
+                    }
                     self.producer = producer.epoch.0.checked_add(1).map(|epoch| BatchProducer {
                         epoch: ProducerEpoch(epoch),
                         base_sequence: 0,
@@ -150,9 +210,10 @@ impl PartitionQueue {
         }
     }
 
-    /// Gives up the oldest ready batch if it is at least as old as `age`.
+    /// Gives up the oldest ready batch if it is at least as old as `age`, and not in flight.
     pub fn pop_older_than(&mut self, age: Duration) -> Option<Bytes> {
-        (self.batches.front()?.creation.elapsed() >= age).then(|| self.remove(0))
+        (self.batches.front()?.creation.elapsed() >= age && self.sent_count == 0)
+            .then(|| self.remove(0))
     }
 
     fn remove(&mut self, index: usize) -> Bytes {
@@ -201,7 +262,7 @@ mod tests {
 
     /// Returns the epoch and the sequence number of each batch.
     fn send(queue: &mut PartitionQueue) -> Vec<[i32; 2]> {
-        let batches = (0..queue.ready_count(5)).map(|index| queue.ready_batch(index));
+        let batches = std::iter::from_fn(|| queue.next_batch_bytes().map(|_| queue.send_batch().0));
         let numbers = batches.map(|batch| {
             let header = BatchHeader::parse(&batch).unwrap();
             assert_eq!(header.crc, compute_crc(&batch));
@@ -212,8 +273,33 @@ mod tests {
 
     /// Returns the number of rejected batches, with one retry allowed.
     fn answer(queue: &mut PartitionQueue, codes: &[ErrorCode]) -> usize {
-        let results = codes.iter().map(|code| Exception::check(*code as i16, None));
-        queue.complete(results.collect(), 1).len()
+        let mut count = 0;
+        for code in codes {
+            if let Some(results) = queue.land(Exception::check(*code as i16, None)) {
+                count += queue.complete(results, 1).len();
+            }
+        }
+        count
+    }
+
+    #[test]
+    fn a_failure_holds_back_new_batches_until_those_in_flight_have_landed() {
+        let mut queue = queue(4);
+        (0..3).for_each(|_| drop(queue.send_batch()));
+        answer(&mut queue, &[ErrorCode::None]);
+        assert!(queue.has_room());
+        answer(&mut queue, &[ErrorCode::NotLeaderOrFollower]);
+        assert!(send(&mut queue).is_empty() && queue.pop_older_than(Duration::ZERO).is_none());
+        answer(&mut queue, &[ErrorCode::NotLeaderOrFollower]);
+        assert_eq!(send(&mut queue), [[0, 2]]);
+    }
+
+    #[test]
+    fn a_gap_in_a_transaction_is_not_retried() {
+        let mut queue = queue(1);
+        queue.producer.as_mut().unwrap().transactional = true;
+        send(&mut queue);
+        assert_eq!(answer(&mut queue, &[ErrorCode::OutOfOrderSequenceNumber]), 1);
     }
 
     #[test]
@@ -245,7 +331,10 @@ mod tests {
     fn retries_are_limited_but_a_change_of_leaders_costs_none() {
         let mut queue = queue(1);
         let (moved, lost) = (ErrorCode::NotLeaderOrFollower, ErrorCode::NetworkException);
-        let rejections = [moved, moved, lost, lost].map(|code| answer(&mut queue, &[code]));
+        let rejections = [moved, moved, lost, lost].map(|code| {
+            send(&mut queue);
+            answer(&mut queue, &[code])
+        });
         assert_eq!((rejections, queue.size_bytes), ([0, 0, 0, 1], 0));
     }
 }
