@@ -74,6 +74,8 @@ pub const TOOLS: &[Tool] = &[
         .with_summary("Print records as a member of a share group (a queue)"),
     tool("kafka-console-producer", Support::Main(producer::main))
         .with_summary("Send lines as records"),
+    tool("kafka-consumer-perf-test", Support::Main(consumer::perf::main))
+        .with_summary("Measure how fast a group's member reads"),
     tool("kafka-producer-perf-test", Support::Main(producer::perf::main))
         .with_summary("Measure the throughput and latency of writes"),
 
@@ -163,7 +165,6 @@ pub const TOOLS: &[Tool] = &[
     tool("connect-distributed", Support::JavaOnly),
     tool("connect-mirror-maker", Support::JavaOnly),
     tool("connect-standalone", Support::JavaOnly),
-    tool("kafka-consumer-perf-test", Support::JavaOnly),
     tool("kafka-e2e-latency", Support::JavaOnly),
     tool("kafka-share-consumer-perf-test", Support::JavaOnly),
     tool("kafka-verifiable-consumer", Support::JavaOnly),

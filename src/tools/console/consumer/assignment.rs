@@ -26,6 +26,8 @@ pub struct AssignmentState {
     pub claims: BTreeMap<TopicPartition, Claim>,
     claim_count: u64,
     pub printing: Option<Printing>,
+    /// For how long the member has had no partition, up to its last assignment.
+    pub join_time: Duration,
     /// Whether a topic was created anew, perhaps with other partitions, since the member looked.
     pub has_new_topic: bool,
     /// Whether there may be offsets to commit or a group to leave.
@@ -134,6 +136,20 @@ impl AssignmentState {
             topic_id: Uuid::nil(),
         };
         self.claims.insert(partition, claim);
+    }
+
+    /// Returns false if the partition is no longer owned.
+    pub fn begin_printing(&mut self, partition: &TopicPartition, claim_id: u64) -> bool {
+        let is_owned = self.claim(partition, claim_id).is_some_and(|claim| !claim.is_revoked);
+        self.printing = is_owned.then(|| Printing { claim_id, start: Instant::now() });
+        is_owned
+    }
+
+    pub fn end_printing(&mut self, partition: &TopicPartition, position: Option<Position>) {
+        if let Some(claim) = self.printing.take().and_then(|it| self.claim(partition, it.claim_id))
+        {
+            claim.printed = position.or(claim.printed);
+        }
     }
 
     pub fn claim(&mut self, partition: &TopicPartition, id: u64) -> Option<&mut Claim> {

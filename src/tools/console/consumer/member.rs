@@ -40,6 +40,7 @@ pub struct Member<'a> {
     next_commit: Instant,
     /// The start of the last step that began with a settled assignment.
     settled_at: Instant,
+    unassigned_since: Option<Instant>,
     /// Whether a member of a classic group must join again.
     pub needs_join: bool,
     /// The partition counts that the leader of a classic group has assigned.
@@ -63,6 +64,7 @@ impl<'a> Member<'a> {
             next_metadata: now,
             next_commit: now + consumer.settings.commit_interval.unwrap_or_default(),
             settled_at: now,
+            unassigned_since: None,
             needs_join: true,
             assigned_counts: BTreeMap::new(),
             assigned_topics: Vec::new(),
@@ -105,6 +107,9 @@ impl<'a> Member<'a> {
             .update(|it| it.assigned_partitions = Some(assignment.lock().claims.len()));
         if self.target.is_none() {
             self.settled_at = Instant::now();
+        }
+        if assignment.lock().claims.is_empty() {
+            self.unassigned_since.get_or_insert_with(Instant::now);
         }
         if std::mem::take(&mut assignment.lock().has_new_topic) {
             self.next_metadata = Instant::now();
@@ -238,7 +243,9 @@ impl<'a> Member<'a> {
                 },
             )?);
         }
+        let join_start = self.unassigned_since.take();
         assignment.update(|state| {
+            state.join_time += join_start.map_or(Duration::ZERO, |it| it.elapsed());
             additions.into_iter().zip(starts).for_each(|(it, start)| state.add(it, start));
         });
         self.target = None;

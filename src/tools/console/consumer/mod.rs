@@ -3,7 +3,7 @@
 //! The main thread only prints, so it notices a signal or `--timeout-ms` whatever the brokers do.
 //! The other threads share the `assignment`: `member` decides which partitions it has, with
 //! `protocols` and `assignor`, and `fetcher` reads them and passes on each `delivery`.
-//! `share/` is the tool for share groups, which prints in the same way.
+//! `share/` is the tool for share groups, which prints in the same way, and `perf/` counts instead.
 
 mod assignment;
 mod assignor;
@@ -13,6 +13,7 @@ mod fetcher;
 mod formatter;
 mod member;
 mod options;
+pub mod perf;
 mod protocols;
 mod settings;
 pub mod share;
@@ -23,14 +24,15 @@ use std::time::{Duration, Instant};
 
 use ottla_schema::SchemaType;
 
+use super::client::Client;
 use super::shutdown::ShutdownSignal;
 use super::telemetry::Telemetry;
 use super::{IDLE_TICK, spawn, timeout_exception};
 use crate::admin::Position;
 use crate::output::{log, room_bytes};
 use crate::{Exception, Output, ToolError, ToolResult};
+use assignment::Assignment;
 pub use assignment::Start;
-use assignment::{Assignment, Printing};
 use delivery::{ConsumerRecord, Delivery};
 pub use formatter::Formatter;
 use member::Member;
@@ -46,6 +48,52 @@ struct Consumer {
     assignment: Assignment,
     /// It holds one delivery, so a fetcher is at most one response ahead of the output.
     deliveries: SyncSender<Result<Delivery, Exception>>,
+}
+
+/// The main thread's hold on the other threads.
+struct Session {
+    consumer: Arc<Consumer>,
+    closing: Receiver<()>,
+    _telemetry: Option<Telemetry>,
+}
+
+type Inbox = Receiver<Result<Delivery, Exception>>;
+
+impl Session {
+    fn start(
+        source: ConsumerSource,
+        settings: ConsumerSettings,
+        client: Client,
+    ) -> ToolResult<(Self, Inbox)> {
+        let _telemetry = Telemetry::start(&client, "consumer")?;
+        let (deliveries, inbox) = sync_channel(1);
+        let assignment = Assignment::default();
+        let consumer = Arc::new(Consumer { settings, source, assignment, deliveries });
+        let (closed, closing) = channel();
+        let (router_client, shared) = (client.duplicate(), consumer.clone());
+        consumer.spawn(move |consumer| fetcher::run_router(consumer, router_client))?;
+        spawn(move || {
+            let mut member = Member::new(&shared, client);
+            let _ = member.run().map_err(|error| shared.deliveries.send(Err(error)));
+            shared.assignment.await_closing(Duration::MAX);
+            member.close();
+            let _ = closed.send(());
+        })?;
+        Ok((Self { consumer, closing, _telemetry }, inbox))
+    }
+
+    /// Commits and leaves the group. The inbox must be gone, or a thread may wait for room in it.
+    fn close(self) {
+        let needs_closing = self.consumer.assignment.update(|state| {
+            state.is_closing = true;
+            state.needs_closing
+        });
+        if needs_closing && self.closing.recv_timeout(CLOSE_TIMEOUT).is_err() {
+            let text =
+                "The group's coordinator does not answer; the last offsets may not be committed.";
+            log("WARN", text);
+        }
+    }
 }
 
 impl Consumer {
@@ -96,32 +144,11 @@ fn consume(
     out.exit_on_broken_pipe();
     let ConsumerOptions { source, settings, client, printing } = options;
     let shutdown = ShutdownSignal::watch()?;
-    let _telemetry = Telemetry::start(&client, "consumer")?;
-    let (deliveries, inbox) = sync_channel(1);
-    let assignment = Assignment::default();
-    let consumer = Arc::new(Consumer { settings, source, assignment, deliveries });
-    let (closed, closing) = channel();
-    let (router_client, shared) = (client.duplicate(), consumer.clone());
-    consumer.spawn(move |consumer| fetcher::run_router(consumer, router_client))?;
-    spawn(move || {
-        let mut member = Member::new(&shared, client);
-        let _ = member.run().map_err(|error| shared.deliveries.send(Err(error)));
-        shared.assignment.await_closing(Duration::MAX);
-        member.close();
-        let _ = closed.send(());
-    })?;
-
+    let (session, inbox) = Session::start(source, settings, client)?;
     let mut printer = Printer { options: printing, shutdown, count: 0 };
-    let result = printer.run(inbox, |printer, it| printer.print_delivery(&consumer, &it, out));
-    let needs_closing = consumer.assignment.update(|state| {
-        state.is_closing = true;
-        state.needs_closing
-    });
-    if needs_closing && closing.recv_timeout(CLOSE_TIMEOUT).is_err() {
-        let text =
-            "The group's coordinator does not answer; the last offsets may not be committed.";
-        log("WARN", text);
-    }
+    let result =
+        printer.run(inbox, |printer, it| printer.print_delivery(&session.consumer, &it, out));
+    session.close();
     Ok((printer, result))
 }
 
@@ -233,13 +260,9 @@ impl Printer {
         let mut records =
             records.take_while(|it| !matches!(it, Ok(it) if it.record.offset >= end)).peekable();
         loop {
-            let mut state = consumer.assignment.lock();
-            if state.claim(partition, *claim_id).is_none_or(|claim| claim.is_revoked) {
+            if !consumer.assignment.lock().begin_printing(partition, *claim_id) {
                 return Ok(());
             }
-            state.printing = Some(Printing { claim_id: *claim_id, start: Instant::now() });
-            drop(state);
-
             let mut position = None;
             let poll = records.by_ref().take(consumer.settings.poll_records_max);
             let result = self.print_records(poll, &mut position, out);
@@ -250,11 +273,7 @@ impl Printer {
                 _ => {}
             }
             let flush = out.flush();
-            let mut state = consumer.assignment.lock();
-            state.printing = None;
-            if let Some(claim) = state.claim(partition, *claim_id).filter(|_| flush.is_ok()) {
-                claim.printed = position.or(claim.printed);
-            }
+            consumer.assignment.lock().end_printing(partition, position.filter(|_| flush.is_ok()));
             result.and(flush.map_err(PrintError::Tool))?;
             if records.peek().is_none() || self.is_done() {
                 break;

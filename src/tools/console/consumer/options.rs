@@ -123,7 +123,7 @@ impl ConsumerOptions {
     }
 }
 
-fn parse_source(options: &Options) -> ToolResult<ConsumerSource> {
+pub fn parse_source(options: &Options) -> ToolResult<ConsumerSource> {
     let reject = |message: &str| Err(options.usage_error(message));
     let pattern = options.value("include")?.or(options.value("whitelist")?);
     match (options.value("topic")?, pattern, options.number::<i32>("partition")?) {
