@@ -12,7 +12,7 @@ use super::purges::CopySource;
 use super::role::ReplicaRole;
 use super::slot::LogSlot;
 use super::tickets::Tickets;
-use super::tier::TierState;
+use super::tier::{TierState, is_behind_restore};
 use super::waiters::{PendingWakeups, Waiters, Watermarks};
 use crate::error::{ReplicaError, RetriableReplicaError};
 use ottla_base::common::{LeaderEpoch, Offset};
@@ -252,18 +252,20 @@ impl PartitionState {
         self.leader_log()
     }
 
-    /// Like [`Self::leader_log_in_epoch`], but a follower serves too, unless it has lost records.
+    /// Like [`Self::leader_log_in_epoch`], but a follower serves too, unless it has lost records or is yet
+    /// to be restored. A consumer would take its log's end for that of the partition, and reset.
     #[inline]
     pub fn readable_log_in_epoch(
         &mut self,
         requested: Option<LeaderEpoch>,
     ) -> Result<&mut Log, ReplicaError> {
         self.check_epoch(requested)?;
-        if !self.is_leader() && (self.damaged_from().is_some() || self.is_reconciling()) {
-            self.leader_log()
-        } else {
-            self.online_log()
-        }
+        let lacks_records = || {
+            self.damaged_from().is_some()
+                || self.is_reconciling()
+                || is_behind_restore(self.log(), &self.role)
+        };
+        if !self.is_leader() && lacks_records() { self.leader_log() } else { self.online_log() }
     }
 
     #[inline]

@@ -18,6 +18,7 @@ use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use ottla_base::reached;
 use ottla_config::BucketMode;
 use ottla_metadata::is_internal_topic;
+use ottla_protocol::batch::batches;
 use ottla_remote::{Chunk, Manifest, ManifestChange, RemoteError, Transaction, retry};
 use ottla_storage::{Completeness, History, LocalBase, Log, LogCopy, Reliance, Sequel};
 
@@ -323,7 +324,10 @@ impl Job<'_> {
 
     async fn download_chunk(&self, manifest: &Manifest, offset: Offset) -> Result<(), TierError> {
         match self.read_chunk(manifest, offset).await {
-            Ok(Some((chunk, _memory))) => self.append(chunk.batches, manifest).await,
+            Ok(Some((chunk, _memory))) => {
+                self.append(chunk.batches.clone(), manifest).await?;
+                self.store_start_within(&chunk, offset).await
+            }
             // A directory that is not mounted lacks the manifest too.
             Err(loss) if is_lost_object(&loss) => {
                 match self.storage.read_manifest(self.log).await {
@@ -333,6 +337,19 @@ impl Job<'_> {
             }
             result => result.map(drop),
         }
+    }
+
+    /// An empty log that started at `offset` inside a batch has taken all of it. Only the checkpoint
+    /// tells a restart that the earlier records were deleted.
+    async fn store_start_within(&self, chunk: &Chunk, offset: Offset) -> Result<(), TierError> {
+        let mut headers = batches(&chunk.batches).flatten().map(|(header, _)| header);
+        if headers.find(|it| it.next_offset() > offset).is_none_or(|it| it.base_offset >= offset) {
+            return Ok(());
+        }
+        let (log_dirs, dir_index) = (self.storage.log_dirs.clone(), self.log.partition.dir_index());
+        let storing =
+            self.storage.on_disk(dir_index, move || Ok(log_dirs.write_checkpoints_in(dir_index)));
+        if storing.await? { Ok(()) } else { Err(TierError::Postponed) }
     }
 
     /// The first chunk that ends after `offset`, and the memory that it takes.

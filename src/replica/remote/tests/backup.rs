@@ -96,6 +96,33 @@ async fn a_backup_evicts_nothing_and_follows_deletions_until_it_is_turned_off() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn records_that_were_deleted_from_a_batch_stay_hidden_if_their_restore_is_killed() {
+    let it = setup("delete").start().await;
+    it.node.append(batch(&["deleted", "kept"])).await;
+    it.node.partition(0).delete_records(1).unwrap();
+    it.settle().await;
+    let restored = it.restore(BucketUse::Backup).await;
+    assert_eq!(restored.settle().await, [1, 1, 2]);
+    restored.set_down(true);
+    assert_eq!(restored.restart_after_kill(|_| {}).settle().await, [1, 1, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_is_yet_to_be_restored_resets_no_consumer() {
+    let mut node = TestNode::with_topic(&[]);
+    let mut record = partition_record(1, 0, 2, &[2, 1]);
+    if let MetadataRecord::Partition(it) = &mut record {
+        it.leader_epoch = 9;
+        it.restore_point = vec![RestorePoint { end_offset: 5, last_epoch: 0, next_epoch: 9 }];
+    }
+    node.apply([record]);
+    let reader = crate::FetchReader::Consumer { rack_brokers: Vec::new() };
+    let params = FetchParams { reader, ..node.fetch_params(&[(0, 3, 1000)]) };
+    let result = node.replicas.reader.fetch(params).await.partitions.remove(0).result;
+    assert_eq!(error_label(&result.unwrap_err()), "not leader");
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_setting_that_deletes_tiered_records_leaves_a_paused_backup_alone() {
     let mut it = setup("delete").start().await;
     it.write("abcd").await;

@@ -166,7 +166,10 @@ pub async fn verify_states(new: &mut SimCluster, keys: &[PartitionKey], states: 
         );
         let may_expire =
             cleanup.retention_bytes >= 0 || (0..3_600_000).contains(&cleanup.retention_ms);
-        assert!(may_expire || offsets.start == start, "a restore to a point has another start");
+        assert!(
+            may_expire || offsets.start == start,
+            "a restore has {offsets:?}, not the start {start}"
+        );
         let is_wanted = |it: &Batch| it.offsets().end > offsets.start && it.offsets().start < end;
         found.retain(is_wanted);
         let expected = Vec::from_iter(state.batches().filter(|it| is_wanted(it)));
