@@ -102,7 +102,11 @@ fn plan_divergence(log: &Log, offset: Offset, standing: Standing) -> CutPlan {
     let is_kept = is_committed || log.damaged_from().is_some();
     let cause = if is_kept { CutCause::Committed } else { CutCause::Unconfirmed };
     if !loses_keys(log, offset, sequel) {
-        return CutPlan { cut: cut_end(log, offset, cause), damaged_from: log.damaged_from() };
+        let cut = cut_end(log, offset, cause);
+        // A mirror's follower stays in the ISR through a cut, and must not lead without its evicted records.
+        let given_up = Some(cut.end_offset())
+            .filter(|end| *end < offset && standing.is_closed && !standing.is_elected);
+        return CutPlan { cut, damaged_from: log.damaged_from().into_iter().chain(given_up).min() };
     }
     if standing.is_elected {
         // It has nobody to hand over to while it counts as damaged, so it starts over at once.

@@ -2,7 +2,7 @@
 
 use super::backup::setup;
 use super::*;
-use crate::{MirrorAppendParams, PendingTruncation, Truncation};
+use crate::{FollowerStep, MirrorAppendParams, PendingTruncation, Truncation};
 use ottla_base::common::LeaderEpoch;
 use ottla_config::BucketUse;
 use ottla_protocol::records::metadata::{MetadataRecord, PartitionMirror, RestorePoint};
@@ -85,6 +85,28 @@ async fn a_closed_mirror_is_uploaded_and_evicted() {
     it.copy("abcdefghijk", 11).await;
     assert_eq!((it.settle().await, it.in_bucket().await), ([0, 9, 11], 0..11));
     assert_eq!(it.read(0).await, "abcdefghijk");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_is_cut_among_its_evicted_records_does_not_lead_without_them() {
+    let mut it = closed(TieredSetup::default().start().await).await;
+    it.copy("abcdefghijk", 11).await;
+    let role = |leader, leader_epoch| {
+        let mut record = partition_record(1, 0, leader, &[1, 2]);
+        if let MetadataRecord::Partition(it) = &mut record {
+            (it.leader_epoch, it.partition_epoch) = (leader_epoch, leader_epoch);
+            it.mirror.push(PartitionMirror::default());
+        }
+        record
+    };
+    it.node.apply([role(2, 3)]);
+    let (partition, follower) = (it.node.partition(0), it.node.replicas.follower.clone());
+    let FollowerStep::Fetch { position, .. } = follower.next_step(&partition) else { panic!() };
+    let truncation = Truncation::DivergedAt(5);
+    assert!(follower.truncate(vec![PendingTruncation { partition, position, truncation }]).await);
+    it.node.apply([role(1, 4)]);
+    let replica = it.node.partition(0).snapshot().unwrap();
+    assert_eq!((replica.end_offset, replica.is_leader), (0, false));
 }
 
 #[tokio::test(start_paused = true)]
