@@ -13,6 +13,7 @@ mod dirs_tests;
 mod fault_tests;
 mod fuzz_targets;
 mod fuzz_tests;
+mod lock_tests;
 mod memory_tests;
 mod metrics_tests;
 mod producer_id_tests;

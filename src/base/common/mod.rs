@@ -52,12 +52,16 @@ pub use java_hash::{
     java_bucket, java_hash, key_partition, sort_in_hash_order, sort_in_sized_hash_order,
 };
 pub use lock::lock;
+#[cfg(any(test, feature = "testing"))]
+pub use lock::locks_of;
+#[cfg(any(test, feature = "testing"))]
+pub(crate) use lock::note_lock;
 pub use millis::{millis, parse_duration_ms};
 pub use ordering::{CompactSort, IntoBTree};
 pub use redaction::{hide_after_name, hide_argument, hide_in_value, hide_secrets};
 pub use secret::{Secret, is_same_secret};
-pub(crate) use sharded::SHARDS;
 pub use sharded::{LocalArc, Sharded, ShardedArc, ShardedCounter};
+pub(crate) use sharded::{SHARDS, ShardedPermit, ShardedPermits, WIDE_SHARDS};
 pub use text::{format_java_float, quoted, truncate_chars};
 pub use token_bucket::{Quota, TokenBucket};
 pub use txn_end::TxnEnd;

@@ -8,12 +8,14 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 pub(crate) const SHARDS: usize = 16;
+/// For state of which a node has little, and which each request writes several times.
+pub(crate) const WIDE_SHARDS: usize = 64;
 
 #[inline]
-fn shard_index() -> usize {
+fn thread_index() -> usize {
     static THREAD_COUNT: AtomicUsize = AtomicUsize::new(0);
     thread_local!(static INDEX: usize = THREAD_COUNT.fetch_add(1, Relaxed));
-    INDEX.with(|index| index % SHARDS)
+    INDEX.with(|index| *index)
 }
 
 #[derive(Default)]
@@ -21,13 +23,29 @@ fn shard_index() -> usize {
 struct CacheLine<T>(T);
 
 /// A value for each thread.
-#[derive(Default)]
-pub struct Sharded<T>(Box<[CacheLine<T>; SHARDS]>);
+pub struct Sharded<T, const COUNT: usize = SHARDS>(Box<[CacheLine<T>; COUNT]>);
 
-impl<T> Sharded<T> {
+impl<T: Default, const COUNT: usize> Default for Sharded<T, COUNT> {
+    fn default() -> Self {
+        Self(Box::new(std::array::from_fn(|_| CacheLine::default())))
+    }
+}
+
+impl<T, const COUNT: usize> Sharded<T, COUNT> {
     #[inline]
     pub fn local(&self) -> &T {
-        &self.0[shard_index()].0
+        self.get(self.local_index())
+    }
+
+    /// For work that must return to its shard, on whichever thread.
+    #[inline]
+    pub(crate) fn local_index(&self) -> usize {
+        thread_index() % COUNT
+    }
+
+    #[inline]
+    pub(crate) fn get(&self, index: usize) -> &T {
+        &self.0[index % COUNT].0
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &T> {
@@ -65,6 +83,40 @@ impl ShardedCounter {
     }
 }
 
+/// Permits that stay with the thread that has used them last. Only a thread that has none looks at
+/// the others.
+pub(crate) struct ShardedPermits(Sharded<AtomicUsize, WIDE_SHARDS>);
+
+/// It returns to its shard when it is dropped.
+pub(crate) struct ShardedPermit<'a>(&'a AtomicUsize);
+
+impl ShardedPermits {
+    pub fn new(count: usize) -> Self {
+        let permits = Self(Sharded::default());
+        permits.0.local().store(count, Relaxed);
+        permits
+    }
+
+    /// It may miss a permit that moves meanwhile.
+    #[inline]
+    pub fn try_take(&self) -> Option<ShardedPermit<'_>> {
+        let take = |free: &AtomicUsize| free.fetch_update(Relaxed, Relaxed, |it| it.checked_sub(1));
+        let own = self.0.local_index();
+        // Workers start together, so their shards are neighbours.
+        let neighbours =
+            (1..=WIDE_SHARDS / 2).flat_map(|step| [own + step, own + WIDE_SHARDS - step]);
+        let mut shards = std::iter::once(own).chain(neighbours).map(|index| self.0.get(index));
+        shards.any(|free| take(free).is_ok()).then(|| ShardedPermit(self.0.get(own)))
+    }
+}
+
+impl Drop for ShardedPermit<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        self.0.fetch_add(1, Relaxed);
+    }
+}
+
 /// An `Arc` that hands out references with a separate count for each thread.
 pub struct ShardedArc<T> {
     value: Arc<T>,
@@ -79,7 +131,7 @@ impl<T> ShardedArc<T> {
     #[inline]
     pub fn local(&self) -> LocalArc<T> {
         let create = || LocalArc(Arc::new(CacheLine(self.value.clone())));
-        self.shards[shard_index()].get_or_init(create).clone()
+        self.shards[thread_index() % SHARDS].get_or_init(create).clone()
     }
 
     /// How many results of [`Self::local`] are alive, with their clones.
@@ -138,6 +190,23 @@ mod tests {
         counter.shards.get_or_init(Sharded::default);
         on_many_threads(|| (0..1_000).for_each(|_| counter.inc_by(2)));
         assert_eq!(counter.get(), 120_001);
+    }
+
+    #[test]
+    fn a_permit_stays_with_its_thread_until_another_has_none() {
+        let permits = ShardedPermits::new(2);
+        let held = permits.try_take().unwrap();
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                let taken = permits.try_take().unwrap();
+                assert!(permits.try_take().is_none());
+                drop(taken);
+                assert_eq!(permits.0.local().load(Relaxed), 1);
+            });
+        });
+        drop(held);
+        let all = [(); 3].map(|()| permits.try_take());
+        assert_eq!(all.iter().flatten().count(), 2);
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! Measures how long the oldest of many concurrent calls has been under way.
 //!
-//! A call reads no clock. It counts itself in the current one of two phases, and a [`DelayWatch`]
-//! begins a new phase only when the previous one is empty. Delays are counted in the watch's ticks,
-//! so that a pause of the whole process does not look like one.
+//! A call reads no clock. It counts itself in its thread's shard for the current one of two phases, and a
+//! [`DelayWatch`] begins a new phase only when the previous one is empty. Delays are counted in the
+//! watch's ticks, so that a pause of the whole process does not look like one.
 
 use std::ops::Deref;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -12,13 +12,14 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::Clock;
+use crate::common::{Sharded, WIDE_SHARDS};
 
 /// How long a delay is remembered after its call has ended.
 const MEMORY: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub struct CallTimer {
-    counts: PhaseCounts,
+    counts: Sharded<[AtomicUsize; 2], WIDE_SHARDS>,
     phase: AtomicUsize,
     recent_delay_ms: AtomicU64,
     is_watch_asleep: AtomicBool,
@@ -27,11 +28,6 @@ pub struct CallTimer {
     #[cfg(any(test, feature = "testing"))]
     simulated_ends: std::sync::Mutex<[Option<tokio::time::Instant>; 2]>,
 }
-
-/// All threads write these, so they have a cache line of their own.
-#[derive(Default)]
-#[repr(align(64))]
-struct PhaseCounts([AtomicUsize; 2]);
 
 impl CallTimer {
     pub fn time<R>(&self, call: impl FnOnce() -> R) -> R {
@@ -45,9 +41,9 @@ impl CallTimer {
         Duration::from_millis(self.recent_delay_ms.load(Relaxed))
     }
 
-    #[inline]
+    /// This reads every thread's shard, so it is not for each request.
     pub(super) fn call_count(&self) -> usize {
-        self.counts.0.iter().map(|count| count.load(SeqCst)).sum()
+        self.counts.iter().flatten().map(|count| count.load(SeqCst)).sum()
     }
 
     pub fn has_calls(&self) -> bool {
@@ -59,13 +55,14 @@ impl CallTimer {
         if crate::common::lock(&self.simulated_ends)[phase] > Some(tokio::time::Instant::now()) {
             return true;
         }
-        self.counts.0[phase].load(SeqCst) > 0
+        self.counts.iter().any(|counts| counts[phase].load(SeqCst) > 0)
     }
 }
 
 /// A call that is under way until this is dropped.
 pub struct TimedCall<T: Deref<Target = CallTimer>> {
     timer: T,
+    shard: usize,
     phase: usize,
     /// The time of the simulated calls before this one, which must not count as its own.
     #[cfg(any(test, feature = "testing"))]
@@ -76,13 +73,15 @@ impl<T: Deref<Target = CallTimer>> TimedCall<T> {
     #[inline]
     pub fn begin(timer: T) -> Self {
         let phase = timer.phase.load(Relaxed) % 2;
-        timer.counts.0[phase].fetch_add(1, SeqCst);
+        let shard = timer.counts.local_index();
+        timer.counts.get(shard)[phase].fetch_add(1, SeqCst);
         if timer.is_watch_asleep.load(SeqCst) {
             timer.is_watch_asleep.store(false, SeqCst);
             timer.first_call.notify_one();
         }
         Self {
             timer,
+            shard,
             phase,
             #[cfg(any(test, feature = "testing"))]
             earlier_time: super::scheduler::blocked_time(),
@@ -100,7 +99,7 @@ impl<T: Deref<Target = CallTimer>> Drop for TimedCall<T> {
             let latest = &mut crate::common::lock(&self.timer.simulated_ends)[self.phase];
             *latest = Some(end).max(*latest);
         }
-        self.timer.counts.0[self.phase].fetch_sub(1, SeqCst);
+        self.timer.counts.get(self.shard)[self.phase % 2].fetch_sub(1, SeqCst);
     }
 }
 

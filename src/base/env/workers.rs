@@ -18,7 +18,7 @@ use rustix::fd::{AsRawFd, RawFd};
 use tokio::runtime::Handle;
 
 use super::{CallTimer, Clock, DelayWatch, Stream, TimedCall, platform};
-use crate::common::lock;
+use crate::common::{ShardedPermit, ShardedPermits, lock};
 
 /// The last free worker waits this often for another to return, before it takes them for stuck.
 const PAUSES_MAX: u32 = 40;
@@ -44,6 +44,10 @@ thread_local! {
 pub struct Workers {
     count: usize,
     waits: CallTimer,
+    /// For all workers but one.
+    inline_permits: ShardedPermits,
+    /// The calls that have handed their workers' tasks to other threads.
+    displaced_count: AtomicUsize,
     /// How many workers' tasks may still be on their way to another thread.
     pending_handovers: Mutex<u32>,
     /// By their addresses.
@@ -88,6 +92,14 @@ impl Drop for TaskRegistration<'_> {
     }
 }
 
+struct Displacement<'a>(&'a AtomicUsize);
+
+impl Drop for Displacement<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Relaxed);
+    }
+}
+
 /// Until this is dropped, the thread does not count as a worker.
 pub(super) struct WorkerLeave(Option<Arc<Workers>>);
 
@@ -127,7 +139,10 @@ pub fn lock_isolated<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Like [`lock`], but returns `None` instead of waiting.
 #[inline]
+#[cfg_attr(any(test, feature = "testing"), track_caller)]
 pub fn try_lock<T>(mutex: &Mutex<T>) -> Option<MutexGuard<'_, T>> {
+    #[cfg(any(test, feature = "testing"))]
+    crate::common::note_lock(mutex);
     match mutex.try_lock() {
         Ok(guard) => Some(guard),
         Err(TryLockError::Poisoned(poisoned)) => Some(poisoned.into_inner()),
@@ -169,13 +184,15 @@ impl Workers {
     /// Whether some calls already occupy threads beyond the workers.
     #[inline]
     pub fn are_crowded(&self) -> bool {
-        self.waits.call_count() > self.count
+        self.displaced_count.load(Relaxed) > 0 && self.waits.call_count() > self.count
     }
 
     pub fn new(count: usize) -> Arc<Self> {
         Arc::new(Self {
             count,
             waits: CallTimer::default(),
+            inline_permits: ShardedPermits::new(count.saturating_sub(1)),
+            displaced_count: AtomicUsize::new(0),
             pending_handovers: Mutex::default(),
             tasks: Mutex::default(),
         })
@@ -187,16 +204,14 @@ impl Workers {
     }
 
     /// Returns `None` if the caller may not wait as a worker.
-    fn begin_inline(&self) -> Option<TimedCall<&CallTimer>> {
+    fn begin_inline(&self) -> Option<(TimedCall<&CallTimer>, ShardedPermit<'_>)> {
         for _ in 0..PAUSES_MAX {
             if !self.waits.recent_delay().is_zero() {
                 break;
             }
-            let call = TimedCall::begin(&self.waits);
-            if self.waits.call_count() < self.count {
-                return Some(call);
+            if let Some(permit) = self.inline_permits.try_take() {
+                return Some((TimedCall::begin(&self.waits), permit));
             }
-            drop(call);
             std::thread::sleep(PAUSE);
         }
         None
@@ -207,6 +222,8 @@ impl Workers {
     fn run_displaced<R>(&self, operation: impl FnOnce() -> R) -> R {
         self.limit_handovers();
         let _call = TimedCall::begin(&self.waits);
+        self.displaced_count.fetch_add(1, Relaxed);
+        let _displacement = Displacement(&self.displaced_count);
         tokio::task::block_in_place(operation)
     }
 
