@@ -14,7 +14,7 @@ use ottla_config::BrokerConfig;
 
 /// An idle node has about thirty descriptors open. The rest are for HTTP and short-lived files.
 const RESERVED_PER_NODE: usize = 64;
-/// A flush syncs 32 files at once; the cleaner, a move and the checkpoints need one or two each.
+/// A flush syncs 32 files at once; the cleaner, a move, the checkpoints and the volume need one or two each.
 const RESERVED_PER_DIR: usize = 40;
 /// [`RESERVED_PER_NODE`] covers this many listeners. Further ones reduce the connections' share.
 const LISTENERS_RESERVED: usize = 4;

@@ -147,12 +147,12 @@ impl TestNode {
     /// [`Self::run_flusher`] runs. Call it before any flush.
     pub fn use_manual_flusher(&self) -> &Flusher {
         let dirs = self.replicas.log_dirs.opened().iter();
-        Vec::from_iter(dirs.map(|dir| dir.flusher_or_init(Flusher::manual)))[0]
+        Vec::from_iter(dirs.map(|dir| dir.flusher_or_init(|| Flusher::manual(&dir.syncer))))[0]
     }
 
     pub fn run_flusher(&self) {
         let on_failure = self.replicas.log_dirs.flush_failure_callback();
-        self.use_manual_flusher().run_once(&self.env.files, &on_failure);
+        self.use_manual_flusher().run_once(&on_failure);
     }
 
     pub fn run_housekeeping_every(&self, interval: Duration) {

@@ -3,7 +3,6 @@
 //! Methods return the operating system's error unless they document otherwise. The simulated
 //! implementation is in `files_sim/`, and file locks are in `lock.rs`.
 
-use std::convert::Infallible;
 use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -15,10 +14,8 @@ use super::files_sim::{SimFile, SimFiles};
 use super::open_files::TrackedFile;
 use super::os::{self, FileExt};
 use super::shortage::{fatal_sync_error, is_resource_shortage};
-use super::tasks::try_map_parallel;
 
-/// The number of concurrent fsyncs in [`Files::sync_many`]. The file system commits concurrent
-/// calls together.
+/// The number of concurrent fsyncs. The file system commits concurrent calls together.
 const SYNC_THREADS: usize = 8;
 
 /// The real file system or a simulated one.
@@ -313,31 +310,6 @@ impl Files {
     /// The number of fsyncs worth running concurrently.
     pub fn sync_threads(&self) -> usize {
         if matches!(self, Self::Real) { SYNC_THREADS } else { 1 }
-    }
-
-    /// Calls fdatasync on every file, even after a failure. More than two files are synced
-    /// concurrently.
-    ///
-    /// # Errors
-    /// Returns the first error with its index in `files`. A failed sync must not be retried.
-    pub fn sync_many(&self, files: &[&File]) -> Result<(), (usize, io::Error)> {
-        let sync_chunk = |(first_index, files): (usize, &[&File])| {
-            let results = files.iter().map(|file| file.sync_data()).enumerate();
-            let mut errors =
-                results.filter_map(|(index, result)| Some((first_index + index, result.err()?)));
-            let first_error = errors.next();
-            errors.for_each(drop);
-            Ok::<_, Infallible>(first_error)
-        };
-        let threads = if files.len() <= 2 { 1 } else { self.sync_threads() };
-        let chunk_len = files.len().div_ceil(threads).max(1);
-        let chunks = files
-            .chunks(chunk_len)
-            .enumerate()
-            .map(|(index, chunk)| (index * chunk_len, chunk))
-            .collect();
-        let Ok(result) = try_map_parallel(threads, chunks, sync_chunk);
-        result.into_iter().flatten().next().map_or(Ok(()), Err)
     }
 }
 

@@ -6,7 +6,7 @@
 //!
 //! - Time and randomness: `clock`, `random`.
 //! - Files: `files`, `files_case`, `files_dir`, `files_links`, `xfs`, `lock`, `file_cache` and `uncached` (the page cache), `shortage` (retriable
-//!   errors).
+//!   errors), `syncer` (many files at once).
 //! - Disks that are slow or hang: `disk`, `workers`, `call_timer`.
 //! - Network: `net`, `dialer`, `net_tls`, `net_wakeups`.
 //! - Tasks and threads: `tasks`, `job_thread`, `standby_thread`.
@@ -74,6 +74,7 @@ mod shortage;
 mod signal_source;
 mod signals;
 mod standby_thread;
+mod syncer;
 mod tasks;
 mod trace_hash;
 mod uncached;
@@ -111,6 +112,7 @@ pub use random::Random;
 pub use scheduler::{Scheduler, SimProcess};
 pub use shortage::{is_resource_shortage, is_unreadable, too_many_open_files};
 pub use signals::{Signals, TerminationSignal};
+pub use syncer::{SyncedVolume, Syncer};
 pub use tasks::{Tasks, spawn_from_library, try_map_parallel};
 #[cfg(any(test, feature = "testing"))]
 pub use trace_hash::TraceHash;

@@ -20,6 +20,8 @@ use super::{DirEntry, Files, os};
 /// Whether this build does without what only Linux has.
 pub const IS_PORTABLE: bool = cfg!(any(feature = "portable", not(target_os = "linux")));
 
+const XFS_MAGIC: u32 = 0x5846_5342;
+
 /// Writes to a socket, and lets the kernel wait for more before it sends.
 pub(super) fn write_more(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>]) -> io::Result<usize> {
     #[cfg(target_os = "linux")]
@@ -76,10 +78,64 @@ pub(super) fn file_system(file: &fs::File) -> Option<u32> {
 pub(super) fn is_xfs(path: &Path) -> bool {
     #[cfg(target_os = "linux")]
     if !IS_PORTABLE {
-        const XFS_MAGIC: u32 = 0x5846_5342;
         return rustix::fs::statfs(path).is_ok_and(|stats| stats.f_type as u32 == XFS_MAGIC);
     }
     false
+}
+
+/// A local file system whose `syncfs` reports every failure. Linux returns the errors of writeback
+/// since 5.8, and those of the file system's own commit since 5.17.
+pub(super) struct Volume {
+    /// Only the errors since it was opened are sure to be reported.
+    dir: fs::File,
+    device: u64,
+}
+
+impl Volume {
+    pub fn open(path: &Path) -> Option<Self> {
+        #[cfg(target_os = "linux")]
+        if !IS_PORTABLE {
+            use std::os::unix::fs::MetadataExt;
+            const EXT4_MAGIC: u32 = 0xEF53;
+            const BTRFS_MAGIC: u32 = 0x9123_683E;
+            let system = rustix::system::uname();
+            let mut version =
+                system.release().to_str().ok()?.split(['.', '-']).map(str::parse::<u32>);
+            let is_recent = (version.next()?.ok()?, version.next()?.ok()?) >= (5, 17);
+            let dir = fs::File::open(path).ok()?;
+            let is_local = [EXT4_MAGIC, XFS_MAGIC, BTRFS_MAGIC].contains(&file_system(&dir)?);
+            let device = dir.metadata().ok()?.dev();
+            return (is_recent && is_local).then_some(Self { dir, device });
+        }
+        None
+    }
+
+    pub fn has(&self, file: &fs::File) -> bool {
+        #[cfg(target_os = "linux")]
+        if !IS_PORTABLE {
+            use std::os::unix::fs::MetadataExt;
+            return file.metadata().is_ok_and(|it| it.dev() == self.device);
+        }
+        false
+    }
+
+    pub fn sync(&self) -> io::Result<()> {
+        #[cfg(target_os = "linux")]
+        if !IS_PORTABLE {
+            return Ok(rustix::fs::syncfs(&self.dir)?);
+        }
+        Err(ErrorKind::Unsupported.into())
+    }
+
+    /// What the kernel has yet to write, to all volumes together.
+    pub fn dirty_bytes() -> Option<u64> {
+        let text = fs::read_to_string("/proc/meminfo").ok()?;
+        let kib = |name: &str| {
+            let value = text.lines().find_map(|line| line.strip_prefix(name))?;
+            value.trim().strip_suffix(" kB")?.parse::<u64>().ok()
+        };
+        Some((kib("Dirty:")? + kib("Writeback:")?) << 10)
+    }
 }
 
 /// Reserves blocks without changing the file's length.

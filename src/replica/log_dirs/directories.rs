@@ -471,7 +471,14 @@ impl LogDirectories {
     /// Queues the partition with the flusher of its directory.
     pub(crate) fn schedule_flush(self: &Arc<Self>, partition: &Arc<Partition>, scope: FlushScope) {
         let Some(dir) = self.get(partition.dir_index()) else { return };
-        let start = || Flusher::start(&self.env, self.flush_failure_callback(), self.flush_timer());
+        let start = || {
+            Flusher::start(
+                &self.env,
+                &dir.syncer,
+                self.flush_failure_callback(),
+                self.flush_timer(),
+            )
+        };
         dir.flusher_or_init(start).schedule(partition, scope);
     }
 
@@ -485,7 +492,7 @@ impl LogDirectories {
         }
         self.schedule_flush(partition, FlushScope::WholeLog);
         if let Some(flusher) = self.get(partition.dir_index()).and_then(|dir| dir.flusher()) {
-            flusher.run_once(&self.env.files, &self.flush_failure_callback());
+            flusher.run_once(&self.flush_failure_callback());
         }
         is_flushed()
     }
@@ -500,7 +507,7 @@ impl LogDirectories {
         let (log_dirs, on_failure) = (self.clone(), self.flush_failure_callback());
         let flushing = self.env.tasks.spawn_blocking(move || {
             for flusher in log_dirs.opened().iter().filter_map(|dir| dir.flusher()) {
-                flusher.run_once(&log_dirs.env.files, &on_failure);
+                flusher.run_once(&on_failure);
             }
         });
         if let Err(error) = flushing.await {

@@ -1,7 +1,7 @@
 //! One log directory, and the directory ids that have a special meaning.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::flusher::Flusher;
 use super::watchdog::DiskFindings;
 use ottla_base::common::lock;
-use ottla_base::env::Instant;
+use ottla_base::env::{Files, Instant, Syncer};
 use ottla_metadata::LOST_DIRECTORY_ID;
 use ottla_storage::{DeletedLog, DeletedSegments, DiskError, LogDir};
 
@@ -36,6 +36,7 @@ pub struct ManagedLogDir {
     /// The number of logs, including future logs.
     log_count: AtomicUsize,
     is_offline: AtomicBool,
+    pub(crate) syncer: Arc<Syncer>,
     /// Started by the first flush.
     flusher: OnceLock<Flusher>,
     /// Deleted files, each with the time at which to remove them.
@@ -49,8 +50,14 @@ pub struct ManagedLogDir {
 }
 
 impl ManagedLogDir {
-    pub(super) fn new(storage: LogDir, absolute_path: String, log_count: usize) -> Self {
+    pub(super) fn new(
+        files: &Files,
+        storage: LogDir,
+        absolute_path: String,
+        log_count: usize,
+    ) -> Self {
         Self {
+            syncer: Arc::new(Syncer::for_dir(files, storage.path())),
             storage,
             absolute_path,
             log_count: AtomicUsize::new(log_count),

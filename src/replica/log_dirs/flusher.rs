@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 
 use crate::partition::{FlushScope, Partition, flushes_every_append};
 use ottla_base::common::{TopicId, lock};
-use ottla_base::env::{CallTimer, Clock, Disk, Env, Files, Instant, TimedCall};
+use ottla_base::env::{CallTimer, Clock, Disk, Env, Instant, Syncer, TimedCall};
 use ottla_base::telemetry::Metrics;
 use ottla_storage::{DiskError, FlushPlan, run_flush_plans};
 
@@ -35,8 +35,8 @@ struct PendingFlush {
 /// The handle to one directory's flusher. Dropping it stops the thread.
 pub struct Flusher(Arc<FlusherInner>);
 
-#[derive(Default)]
 struct FlusherInner {
+    syncer: Arc<Syncer>,
     queue: Mutex<FlushQueue>,
     /// Held during a flush. A log's second plan would leave out what its first has yet to sync.
     turn: Mutex<()>,
@@ -119,16 +119,19 @@ impl FlushQueue {
 
 impl Flusher {
     /// Starts the flusher thread, or falls back to the blocking pool if no thread can be spawned.
-    pub(super) fn start(env: &Env, on_failure: FlushFailureCallback, timer: FlushTimer) -> Self {
-        let inner = Arc::new(FlusherInner { timer: Some(timer), ..FlusherInner::default() });
+    pub(super) fn start(
+        env: &Env,
+        syncer: &Arc<Syncer>,
+        on_failure: FlushFailureCallback,
+        timer: FlushTimer,
+    ) -> Self {
+        let inner = FlusherInner::new(syncer, Some(timer));
         let on_failure = Arc::new(on_failure);
         let started = env.tasks.has_threads() && {
             let inner = inner.clone();
-            let files = env.files.clone();
             let on_failure = on_failure.clone();
-            let started = env
-                .tasks
-                .spawn_thread("flusher", move || run_as_thread(&inner, &files, &on_failure));
+            let started =
+                env.tasks.spawn_thread("flusher", move || run_as_thread(&inner, &on_failure));
             if let Err(error) = &started {
                 tracing::warn!(%error, "cannot start a flusher thread, flushes may be slower");
             }
@@ -142,13 +145,13 @@ impl Flusher {
 
     /// A flusher without a thread, which flushes only in [`Flusher::run_once`].
     #[cfg(test)]
-    pub fn manual() -> Self {
-        Self(Arc::new(FlusherInner::default()))
+    pub fn manual(syncer: &Arc<Syncer>) -> Self {
+        Self(FlusherInner::new(syncer, None))
     }
 
     /// Waits for a flush that is under way, and then runs the next round. Blocks on the disk.
-    pub fn run_once(&self, files: &Files, on_failure: &FlushFailureCallback) {
-        if !self.0.flush_queued(files, on_failure) {
+    pub fn run_once(&self, on_failure: &FlushFailureCallback) {
+        if !self.0.flush_queued(on_failure) {
             self.0.wake();
         }
     }
@@ -175,13 +178,19 @@ impl Drop for Flusher {
 }
 
 impl FlusherInner {
+    fn new(syncer: &Arc<Syncer>, timer: Option<FlushTimer>) -> Arc<Self> {
+        let (queue, turn, next_turn, wake_thread, wake_task) = Default::default();
+        let syncer = syncer.clone();
+        Arc::new(Self { syncer, queue, turn, next_turn, wake_thread, wake_task, timer })
+    }
+
     fn wake(&self) {
         self.wake_thread.notify_one();
         self.wake_task.notify_one();
     }
 
     /// Returns `false` if some flushes are back in the queue, to be tried again.
-    fn flush_queued(&self, files: &Files, on_failure: &FlushFailureCallback) -> bool {
+    fn flush_queued(&self, on_failure: &FlushFailureCallback) -> bool {
         let next_turn = lock(&self.next_turn);
         let _turn = lock(&self.turn);
         drop(next_turn);
@@ -190,8 +199,9 @@ impl FlusherInner {
         let batch = queue.take_all_but_write_behinds();
         let write_behind = queue.take_write_behind();
         drop(queue);
-        let flush =
-            |batch: &[PendingFlush]| flush_together(files, batch, on_failure, self.timer.as_ref());
+        let flush = |batch: &[PendingFlush]| {
+            flush_together(&self.syncer, batch, on_failure, self.timer.as_ref())
+        };
         let mut deferred = flush(&batch);
         drop(call);
         deferred.extend(flush(write_behind.as_slice()));
@@ -201,7 +211,7 @@ impl FlusherInner {
     }
 }
 
-fn run_as_thread(inner: &FlusherInner, files: &Files, on_failure: &FlushFailureCallback) {
+fn run_as_thread(inner: &FlusherInner, on_failure: &FlushFailureCallback) {
     loop {
         let mut queue = lock(&inner.queue);
         while queue.pending.is_empty() {
@@ -211,7 +221,7 @@ fn run_as_thread(inner: &FlusherInner, files: &Files, on_failure: &FlushFailureC
             queue = inner.wake_thread.wait(queue).unwrap_or_else(PoisonError::into_inner);
         }
         drop(queue);
-        if inner.flush_queued(files, on_failure) {
+        if inner.flush_queued(on_failure) {
             continue;
         }
         let queue = lock(&inner.queue);
@@ -227,8 +237,8 @@ async fn run_as_task(inner: Arc<FlusherInner>, env: Env, on_failure: Arc<FlushFa
     loop {
         inner.wake_task.notified().await;
         let is_closed = lock(&inner.queue).is_closed;
-        let (flusher, files, on_failure) = (inner.clone(), env.files.clone(), on_failure.clone());
-        let work = move || flusher.flush_queued(&files, &on_failure);
+        let (flusher, on_failure) = (inner.clone(), on_failure.clone());
+        let work = move || flusher.flush_queued(&on_failure);
         let is_done = match env.tasks.has_threads() {
             true => env.tasks.spawn_blocking(work).await.unwrap_or(true),
             false => work(),
@@ -250,7 +260,7 @@ async fn run_as_task(inner: Arc<FlusherInner>, env: Env, on_failure: Arc<FlushFa
 /// Returns the flushes to retry because of a full disk or another resource shortage. A failed fsync
 /// is never retried.
 fn flush_together(
-    files: &Files,
+    syncer: &Syncer,
     pending: &[PendingFlush],
     on_failure: &FlushFailureCallback,
     timer: Option<&FlushTimer>,
@@ -279,7 +289,7 @@ fn flush_together(
     let result = disk.sync_timer().time(|| {
         let mut large = plans.iter().filter(|it| it.unflushed_bytes >= LARGE_FLUSH_BYTES);
         large.try_for_each(|it| it.write_back(disk))?;
-        run_flush_plans(files, &plans)
+        run_flush_plans(syncer, &plans)
     });
     if let Some((timer, started_at)) = timing {
         timer.record(started_at, plans.len());

@@ -77,7 +77,7 @@ pub fn load_directories(
         registrations.push(registration);
         vanished.extend(loaded.vanished);
         let dir_index = opened.len();
-        let dir = ManagedLogDir::new(storage, path, loaded.logs.len());
+        let dir = ManagedLogDir::new(&env.files, storage, path, loaded.logs.len());
         loaded.logs.into_iter().for_each(|log| add_unclaimed(&mut logs, log, dir_index));
         for log in loaded.deleted {
             dir.schedule_removal(env.clock.now(), DeletedFiles::Log(log));

@@ -158,6 +158,7 @@ impl Partition {
             if let Some(log) = state.log_mut().filter(|_| self.dir_index() == dir_index) {
                 // `tidy_up` tries again, and reports an error.
                 let _ = log.store_history();
+                log.store_recovery_mark();
             }
             let log = match state.future().filter(|future| future.dir_index() == dir_index) {
                 Some(future) => future.log(),

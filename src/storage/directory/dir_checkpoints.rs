@@ -15,7 +15,7 @@ use crate::optional_files::read_if_exists;
 use crate::writing::flush::{FlushPlan, run_flush_plans};
 use crate::writing::log::Log;
 use ottla_base::common::{Offset, TopicPartition};
-use ottla_base::env::DirEntry;
+use ottla_base::env::{DirEntry, Syncer};
 
 /// The checkpointed offsets of one log.
 #[derive(Debug, Clone)]
@@ -180,7 +180,7 @@ impl LogDir {
             .map(|row| &row.location)
             .collect();
         let plans: Vec<_> = unsynced.iter().copied().map(FlushPlan::for_partition_dir).collect();
-        run_flush_plans(&self.context.files, &plans)
+        run_flush_plans(&Syncer::new(&self.context.files), &plans)
             .inspect_err(|_| unsynced.iter().for_each(|location| location.set_deletion_unsynced()))
     }
 

@@ -29,7 +29,7 @@ use crate::writing::load::LogLoader;
 use crate::writing::log::{Log, LogConfig, LogDirContext};
 use crate::writing::state::StateFile;
 use ottla_base::common::{BrokerId, Offset, TopicId, TopicPartition, format_uuid, lock};
-use ottla_base::env::{Disk, FileLock, Files, OpenMode, Random, if_found};
+use ottla_base::env::{Disk, FileLock, Files, OpenMode, Random, Syncer, if_found};
 
 /// The file that tells the next startup that this directory had an I/O failure.
 pub(crate) const FAILURE_MARKER: &str = ".ottla_failed";
@@ -378,7 +378,7 @@ impl LogDir {
         rows: &[CheckpointRow],
         broker_epoch: i64,
     ) -> Result<(), DiskError> {
-        run_flush_plans(&self.context.files, plans)?;
+        run_flush_plans(&Syncer::new(&self.context.files), plans)?;
         let mut plan = FlushPlan::default();
         for (name, content) in self.prepare_checkpoints(rows)? {
             self.plan_replacement(name, &content, &mut plan)?;

@@ -29,7 +29,7 @@ use crate::writing::state::StateFile;
 use ottla_base::common::{
     LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition, TxnEnd,
 };
-use ottla_base::env::{Files, OpenMode};
+use ottla_base::env::{Files, OpenMode, Syncer};
 use ottla_protocol::batch::BatchBuilder;
 
 /// Leaves a restored log room to grow.
@@ -363,7 +363,7 @@ pub fn flush_staged_logs<'a>(
     let mut logs = Vec::from_iter(staged.filter_map(|staged| staged.0.as_mut()));
     let plans = logs.iter_mut().map(|log| log.plan_flush(log.end_offset()));
     let plans = plans.collect::<Result<Vec<_>, _>>()?;
-    run_flush_plans(files, &plans)?;
+    run_flush_plans(&Syncer::new(files), &plans)?;
     logs.into_iter().zip(&plans).for_each(|(log, plan)| log.complete_flush(plan));
     Ok(())
 }

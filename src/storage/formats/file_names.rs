@@ -25,6 +25,7 @@ const DELETE_DIR_SUFFIX: &str = "-delete";
 const STRAY_DIR_SUFFIX: &str = "-stray";
 pub(crate) const EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
+pub(crate) const RECOVERY_MARK: &str = ".ottla_recovery_mark";
 
 /// The kinds of files that are named after an offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -9,6 +9,7 @@
 
 use std::path::Path;
 
+use super::recovery_mark::IndexMark;
 use crate::error::{DiskError, IoContext};
 use crate::optional_files::remove_if_exists;
 use ottla_base::env::{Files, OpenMode};
@@ -130,11 +131,13 @@ pub(crate) struct ActiveIndex<E> {
     sample_count: usize,
     /// The number of entries in the file, or `None` if the next write must recreate it.
     written_count: Option<usize>,
+    /// The checksum of those entries.
+    written_crc: u32,
 }
 
 impl<E: IndexEntry> ActiveIndex<E> {
     pub(crate) fn empty() -> Self {
-        Self { entries: Vec::new(), sample_count: 0, written_count: None }
+        Self { entries: Vec::new(), sample_count: 0, written_count: None, written_crc: 0 }
     }
 
     /// Loads a complete index file. Returns `None` if it has partial or unordered entries.
@@ -143,7 +146,37 @@ impl<E: IndexEntry> ActiveIndex<E> {
         let ascending = entries.windows(2).all(|pair| pair[0].key() < pair[1].key());
         let is_complete = bytes.len() == entries.len() * E::BYTES;
         let written_count = Some(entries.len());
-        (ascending && is_complete).then_some(Self { entries, sample_count: 0, written_count })
+        let written_crc = crc32c::crc32c(bytes);
+        (ascending && is_complete).then_some(Self {
+            entries,
+            sample_count: 0,
+            written_count,
+            written_crc,
+        })
+    }
+
+    pub(crate) fn mark(&self) -> IndexMark {
+        let count = self.written_count.unwrap_or(0);
+        let (written_bytes, written_crc) = ((count * E::BYTES) as u32, self.written_crc);
+        IndexMark { written_bytes, written_crc, unwritten: self.encode_from(count) }
+    }
+
+    /// The index as it was at `mark`, if its `file` still begins as it did. The next write recreates that.
+    pub(crate) fn at_mark(mark: &IndexMark, file: &[u8]) -> Option<Self> {
+        let written = file.get(..mark.written_bytes as usize)?;
+        if crc32c::crc32c(written) != mark.written_crc {
+            return None;
+        }
+        let entries = Self::decode(&[written, &mark.unwritten].concat())?.entries;
+        Some(Self { entries, ..Self::empty() })
+    }
+
+    /// Encodes the entries after the first `count`, which include all that are sampled.
+    fn encode_from(&self, count: usize) -> Vec<u8> {
+        let entries = &self.entries[count - self.omitted_count()..];
+        let mut bytes = Vec::with_capacity(entries.len() * E::BYTES);
+        entries.iter().for_each(|entry| entry.encode(&mut bytes));
+        bytes
     }
 
     pub(crate) fn entries(&self) -> &[E] {
@@ -193,7 +226,7 @@ impl<E: IndexEntry> ActiveIndex<E> {
         self.sample_count = 0;
         let count = self.entries.partition_point(|entry| retain(entry));
         self.entries.truncate(count);
-        self.written_count = None;
+        (self.written_count, self.written_crc) = (None, 0);
     }
 
     fn read_sampled_chunks(&self, files: &Files, path: &Path) -> Option<Vec<E>> {
@@ -243,11 +276,10 @@ impl<E: IndexEntry> ActiveIndex<E> {
             }
         };
         let file = files.open(path, OpenMode::Create).context("open", path)?;
-        let new = &self.entries[written_count - self.omitted_count()..];
-        let mut bytes = Vec::with_capacity(new.len() * E::BYTES);
-        new.iter().for_each(|entry| entry.encode(&mut bytes));
+        let bytes = self.encode_from(written_count);
         file.write_all_at(&[&bytes], (written_count * E::BYTES) as u64).context("write", path)?;
         self.written_count = Some(self.count());
+        self.written_crc = crc32c::crc32c_append(self.written_crc, &bytes);
         Ok(())
     }
 }

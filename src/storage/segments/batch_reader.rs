@@ -259,6 +259,13 @@ impl RecoveryReader {
         })
     }
 
+    /// Leaves out the bytes before the batch at `position`, if the file has them.
+    pub(crate) fn starting_at(mut self, position: u32) -> Self {
+        self.position = u64::from(position).min(self.size_bytes);
+        self.buffer_position = self.position;
+        self
+    }
+
     /// The size of the valid batches read so far, to which recovery finally truncates the file.
     pub(crate) fn valid_bytes(&self) -> u64 {
         self.position

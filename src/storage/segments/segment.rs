@@ -11,6 +11,7 @@ use super::segment_files::SegmentFiles;
 use crate::error::{DiskError, IoContext};
 use crate::formats::file_names::FileKind;
 use crate::formats::index::{ActiveIndex, OffsetEntry, TimeEntry};
+use crate::formats::recovery_mark::RecoveryMark;
 use crate::formats::txn_index::{self, AbortedTxn};
 use crate::optional_files::{read_entry, remove_if_exists};
 use crate::writing::producer_state::CompletedTxn;
@@ -124,7 +125,7 @@ pub(crate) struct ActiveSegment {
     /// The number of entries in the transaction index file, or `None` if it must be recreated.
     aborted_written: Option<usize>,
     /// Bytes since the last entry of the offset index.
-    unindexed_bytes: u32,
+    pub unindexed_bytes: u32,
     pub max_timestamp: MaxTimestamp,
     /// The first batch's largest timestamp, from which `segment.ms` counts. `None` if the segment
     /// is empty or that batch has not been read yet.
@@ -136,6 +137,9 @@ pub(crate) struct ActiveSegment {
     tail: VecDeque<(Offset, u32)>,
     /// The offset after the newest batch.
     tail_end: Offset,
+    /// The position of the last batch that a recovery mark has covered.
+    pub marked_position: u32,
+    pub unstored_mark: Option<Box<RecoveryMark>>,
 }
 
 impl ActiveSegment {
@@ -156,6 +160,8 @@ impl ActiveSegment {
             jitter_ms,
             tail: VecDeque::new(),
             tail_end: NO_OFFSET,
+            marked_position: 0,
+            unstored_mark: None,
         }
     }
 
@@ -174,6 +180,11 @@ impl ActiveSegment {
         segment.aborted_written = Some(indexes.aborted_txns.len());
         segment.aborted_txns = Arc::new(indexes.aborted_txns);
         segment
+    }
+
+    /// Known once a batch has been written or scanned.
+    pub(crate) fn last_batch_position(&self) -> Option<u32> {
+        self.tail.back().map(|(_, position)| *position)
     }
 
     pub(crate) fn base_offset(&self) -> Offset {
@@ -425,6 +436,7 @@ impl ActiveSegment {
         self.time_index.truncate(files, &index_path, |entry| is_kept(entry.relative_offset));
         Arc::make_mut(&mut self.aborted_txns).retain(|txn| txn.last_offset < offset);
         self.aborted_written = None;
+        self.unstored_mark = None;
         self.tail.clear();
         self.file.verified.truncate(u64::from(position), offset);
         self.size_bytes = position;

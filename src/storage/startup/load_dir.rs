@@ -28,7 +28,7 @@ use crate::writing::load::LogLoader;
 use crate::writing::log::{Log, LogConfig};
 use crate::writing::state::StateFile;
 use ottla_base::common::{Offset, TopicId, TopicPartition};
-use ottla_base::env::{Dir, DirEntry, Files, OpenMode, try_map_parallel};
+use ottla_base::env::{Dir, DirEntry, Files, OpenMode, Syncer, try_map_parallel};
 
 /// The arguments of [`LogDir::load`].
 pub struct LoadLogsParams<'a> {
@@ -421,7 +421,7 @@ impl LogDir {
         if !is_required && !is_wanted {
             return Ok(());
         }
-        run_flush_plans(&self.context.files, &plans)?;
+        run_flush_plans(&Syncer::new(&self.context.files), &plans)?;
         adopted.into_iter().zip(&plans).for_each(|(log, plan)| log.complete_flush(plan));
         let row = |entry: &LoadedLog| {
             entry.log.checkpoint_row(entry.partition.clone(), entry.high_watermark)

@@ -10,6 +10,7 @@ mod mirror;
 mod model;
 mod producer_state;
 mod recovery;
+mod recovery_mark;
 mod set_aside;
 mod shortage;
 mod state;

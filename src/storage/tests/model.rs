@@ -125,7 +125,8 @@ impl LogHarness {
                 self.model.synced = self.model.synced.max(plan.until);
             }
             LogAction::Checkpoint => {
-                let (dir, log) = self.open.as_ref().expect("open");
+                let (dir, log) = self.open.as_mut().expect("open");
+                log.store_recovery_mark();
                 dir.write_checkpoints([row(log)]).unwrap();
                 self.model.saved_start = self.model.start;
             }

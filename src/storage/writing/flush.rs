@@ -14,7 +14,7 @@ use crate::formats::file_names::{
 };
 use crate::segments::segment_files::SegmentFiles;
 use ottla_base::common::Offset;
-use ottla_base::env::{Disk, File, Files, OpenMode, try_map_parallel};
+use ottla_base::env::{Disk, File, Files, OpenMode, SyncedVolume, Syncer, try_map_parallel};
 
 /// Files to sync, then temporary files to rename into place, then directories to sync.
 ///
@@ -68,7 +68,7 @@ impl FlushPlan {
     /// [transient](DiskError::is_transient) error the flush must be planned again; otherwise the
     /// directory must go offline.
     pub fn run(&self, files: &Files) -> Result<(), DiskError> {
-        run_flush_plans(files, std::slice::from_ref(self))
+        run_flush_plans(&Syncer::new(files), std::slice::from_ref(self))
     }
 
     /// Writes the segments out ahead of the plan's run, and counts each piece on `disk`.
@@ -105,13 +105,17 @@ impl FlushPlan {
     }
 }
 
-/// Runs several plans together: syncs all files in parallel, performs the renames, then syncs each
+/// Runs several plans together: syncs all files, performs the renames, then syncs each
 /// directory once (partition directories in parallel).
 ///
 /// # Errors
 /// The same as [`FlushPlan::run`].
-pub fn run_flush_plans(files: &Files, plans: &[FlushPlan]) -> Result<(), DiskError> {
-    let mut batch = SyncBatch { files, pending: Vec::new() };
+pub fn run_flush_plans(syncer: &Syncer, plans: &[FlushPlan]) -> Result<(), DiskError> {
+    let files = syncer.files();
+    let file_count = plans.iter().map(|plan| plan.segments.len() + plan.files.len()).sum();
+    let size_bytes = plans.iter().map(|plan| plan.unflushed_bytes).fold(0, u64::saturating_add);
+    let volume = syncer.try_sync_volume(file_count, size_bytes);
+    let mut batch = SyncBatch { syncer, volume, has_file_of_volume: false, pending: Vec::new() };
     for plan in plans {
         for segment in &plan.segments {
             batch.add(|| match segment.open_log() {
@@ -169,6 +173,7 @@ impl Log {
         let needs_active = until > self.active.base_offset() || plan.segments.is_empty();
         if needs_active && until > self.durable_until() {
             plan.segments.push(self.active.file.clone());
+            self.take_recovery_mark();
         }
         if plan.segments.is_empty() && self.durability.unsynced_snapshots().is_empty() {
             return Ok(plan);
@@ -248,7 +253,7 @@ impl Log {
     /// Rewrites in place all data that recovery had to scan, so that the next flush writes it out.
     pub(crate) fn rewrite_unflushed(&mut self) -> Result<(), DiskError> {
         let sealed =
-            self.sealed.iter().filter(|segment| segment.base_offset() >= self.verified_from);
+            self.sealed.iter().filter(|segment| segment.next_base_offset > self.verified_from);
         let files = sealed.map(|segment| &segment.file).chain([&self.active.file]);
         let mut bytes = vec![0; REWRITE_CHUNK_BYTES];
         for segment in files {
@@ -275,7 +280,10 @@ const SYNC_BATCH_FILES: usize = 32;
 
 /// Open files that are waiting to be synced together.
 struct SyncBatch<'a> {
-    files: &'a Files,
+    syncer: &'a Syncer,
+    /// Of the files on this volume, only one still needs a sync.
+    volume: Option<SyncedVolume<'a>>,
+    has_file_of_volume: bool,
     pending: Vec<(Arc<File>, PathBuf)>,
 }
 
@@ -293,13 +301,19 @@ impl SyncBatch<'_> {
             }
             opened => opened,
         };
-        self.pending.extend(opened?);
+        let Some((file, path)) = opened? else { return Ok(()) };
+        if self.volume.is_some_and(|volume| volume.has(&file))
+            && std::mem::replace(&mut self.has_file_of_volume, true)
+        {
+            return Ok(());
+        }
+        self.pending.push((file, path));
         if self.pending.len() >= SYNC_BATCH_FILES { self.sync() } else { Ok(()) }
     }
 
     fn sync(&mut self) -> Result<(), DiskError> {
-        let handles: Vec<&File> = self.pending.iter().map(|(file, _)| &**file).collect();
-        if let Err((index, source)) = self.files.sync_many(&handles) {
+        let handles = self.pending.iter().map(|(file, _)| file.clone()).collect();
+        if let Err((index, source)) = self.syncer.sync_each(handles) {
             return Err(source).context("sync", &self.pending[index].1);
         }
         self.pending.clear();

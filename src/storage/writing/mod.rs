@@ -6,8 +6,8 @@
 //! what the segments do not show. `history` evicts segments that the bucket has, and `local_base` lets a
 //! new replica begin after them.
 //!
-//! `load` opens a log, with `producer_replay` and, after a crash, `recovery`. `findings` has what they
-//! have noticed. `takeover` gives a log the state of another log or of a test's snapshot.
+//! `load` opens a log, with `producer_replay` and, after a crash, `recovery` and `recovery_mark`.
+//! `findings` has what they have noticed. `takeover` gives a log the state of another log or of a test's snapshot.
 //!
 //! Only this folder sees the fields of a log. The others read them through `parts`, and change the
 //! list of segments through `splice`. `invariants` checks each change of that list.
@@ -30,6 +30,7 @@ pub(crate) mod preallocation;
 mod producer_replay;
 pub(crate) mod producer_state;
 mod recovery;
+mod recovery_mark;
 pub(crate) mod set_aside;
 mod splice;
 pub(crate) mod state;

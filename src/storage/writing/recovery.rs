@@ -56,9 +56,8 @@ impl LogLoader {
         }
         let base_offsets: Vec<Offset> =
             segments[durable_count..].iter().map(|segment| segment.base_offset).collect();
-        log.verified_from = base_offsets[0];
         log.durability.begin_recovery(recovery_point);
-        self.scan_segments(log, &base_offsets, listing.snapshots)?;
+        self.scan_segments(log, &base_offsets, listing.snapshots, has_epochs)?;
         // The startup that has made such a cut may have ended before it could act on it.
         log.findings.has_cut_torn_write |=
             log.set_aside.iter().any(|it| it.base_offset >= log.end_offset);
@@ -72,6 +71,7 @@ impl LogLoader {
         log: &mut Log,
         base_offsets: &[Offset],
         mut snapshots: BTreeSet<Offset>,
+        has_epochs: bool,
     ) -> Result<(), DiskError> {
         let files = &self.dir.files;
         let first = base_offsets[0];
@@ -80,10 +80,19 @@ impl LogLoader {
             let path = self.location.segment_path(offset, FileKind::Snapshot);
             files.remove_file(&path).context("remove", &path)?;
         }
-        log.epochs.truncate_from_end(first);
-        rebuild_producers(log, &self.partition_dir, &snapshots, self.now_ms)?;
+        let file = self.segment_files(first);
+        let is_marked = has_epochs && self.skip_to_recovery_mark(log, &file)?;
+        log.verified_from = if is_marked { log.end_offset } else { first };
+        log.epochs.truncate_from_end(log.verified_from);
+        if !is_marked {
+            rebuild_producers(log, &self.partition_dir, &snapshots, self.now_ms)?;
+        }
         for (index, base_offset) in base_offsets.iter().enumerate() {
-            let tail = self.recover_segment(log, *base_offset)?;
+            if index > 0 || !is_marked {
+                let file = self.segment_files(*base_offset);
+                log.active = ActiveSegment::empty(file, self.now_ms, log.random_jitter_ms());
+            }
+            let tail = self.recover_active(log)?;
             let Some(next) = base_offsets.get(index + 1).copied() else { break };
             if tail != SegmentTail::Empty
                 || next < log.end_offset
@@ -100,14 +109,9 @@ impl LogLoader {
         Ok(())
     }
 
-    /// Makes the segment at `base_offset` the active one and truncates it to its valid batches.
-    fn recover_segment(
-        &self,
-        log: &mut Log,
-        base_offset: Offset,
-    ) -> Result<SegmentTail, DiskError> {
-        let file = self.segment_files(base_offset);
-        log.active = ActiveSegment::empty(file.clone(), self.now_ms, log.random_jitter_ms());
+    /// Scans what follows the known part of the active segment, and truncates it to its valid batches.
+    fn recover_active(&self, log: &mut Log) -> Result<SegmentTail, DiskError> {
+        let file = log.active.file.clone();
         let interval_bytes = self.index_interval_bytes();
         // No CRC covers a batch's offset, but without compaction any gap gives a wrong one away.
         // A mirror may get gaps at any time, from a source that was compacted in the past.
@@ -115,7 +119,8 @@ impl LogLoader {
             true => Some(self.start_offset),
             false => self.contiguous_from().filter(|_| log.copy_id().is_none()),
         };
-        let mut batches = RecoveryReader::new(&self.dir, &file, log.end_offset, contiguous_from)?;
+        let mut batches = RecoveryReader::new(&self.dir, &file, log.end_offset, contiguous_from)?
+            .starting_at(log.active.size_bytes);
         while let Some(ValidBatch { header, bytes }) = batches.next()? {
             log.active.index_batch(
                 &BatchBounds::from(&header),

@@ -165,7 +165,7 @@ fn real_and_simulated_files_behave_alike() {
         assert_eq!(&buffer, b"89\0\0");
         file.set_len(5).unwrap();
         assert_eq!(files.file_size(&dir.join("b")).unwrap(), 5);
-        files.sync_many(&[&file, &file, &file]).unwrap();
+        file.sync_data().unwrap();
         files.create_dir_all(&dir.join("d/e")).unwrap();
         files.write(&dir.join("d/e/f"), b"x").unwrap();
         files.rename(&dir.join("d"), &dir.join("g")).unwrap();

@@ -64,7 +64,8 @@ impl Subject {
         Ok(())
     }
 
-    pub fn checkpoint(&self) -> Outcome {
+    pub fn checkpoint(&mut self) -> Outcome {
+        self.log.store_recovery_mark();
         Ok(self.dir.write_checkpoints([row(&self.log)])?)
     }
 
