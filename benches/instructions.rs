@@ -145,6 +145,7 @@ async fn serve(dispatch: &Dispatcher, frame: Bytes) -> Result<Bytes, String> {
     let (header, body) = parse_and_guard(frame);
     let name: Arc<str> = "PLAINTEXT".into();
     let incoming = IncomingRequest {
+        channel: None,
         header,
         body,
         is_version_supported: true,

@@ -77,6 +77,7 @@ impl Dispatcher {
             };
             let progress = self
                 .call(IncomingRequest {
+                    channel: None,
                     header,
                     body,
                     is_version_supported,

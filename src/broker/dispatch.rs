@@ -12,9 +12,8 @@ use tracing::error;
 use super::activity::ClientObserver;
 use super::authorization::{
     AccessContext, AccessDecision, Authority, Authorize, InjectedError, NoRestrictions,
-    authorize_fetch, authorize_fetch_session,
 };
-use super::handlers::{self, AnyCall, Call, Handler, Serving, api_versions, fetch, produce};
+use super::handlers::{self, AnyCall, Call, Handler, Serving, api_versions, produce};
 use super::request_metrics::{RequestMeasurement, RequestSample};
 use super::throttling::{Meter, is_request_of_nodes, mute_after, raise_throttle};
 use super::{Broker, Role};
@@ -26,7 +25,7 @@ use ottla_net::{
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::header::{RequestHeader, write_response_header};
-use ottla_protocol::messages::{FetchRequest, FetchResponse, ProduceRequest};
+use ottla_protocol::messages::ProduceRequest;
 use ottla_protocol::wire::{
     DecodeError, EncodeError, ResponseChunks, WireOutput as _, WireRequest, WireResponse,
 };
@@ -242,60 +241,6 @@ impl Dispatcher {
                 RequestProgress::Done(reply)
             }
         }
-    }
-
-    /// Serves a Fetch, which is authorized once its session has supplied all partitions.
-    pub(super) async fn serve_fetch(&self, incoming: IncomingRequest) -> RequestProgress {
-        let broker = &*self.role;
-        let start = self.start_measuring();
-        let mut call = match decode_request::<FetchRequest>(incoming) {
-            Ok(call) => call,
-            Err(reply) => return RequestProgress::Done(reply),
-        };
-        let mut meter = self.meter(&call, start);
-        // This rule only edits the request.
-        let _ = self.authorize(&mut call, authorize_fetch_session);
-        let revision = self.access_revision();
-        let begun = meter.excluding_waits(pin!(fetch::begin(broker, &call, revision))).await;
-        let (mut params, pending) = match begun {
-            Ok(fetch) => fetch,
-            Err(response) => {
-                return self.empty_fetch_reply(&call.header, response, meter.charge_time());
-            }
-        };
-        params.max_bytes = params.max_bytes.min(meter.fetch_bytes_max());
-        let decision = self
-            .authorize(&mut call, |request, access| authorize_fetch(request, &mut params, access));
-        let result = match decision {
-            AccessDecision::Proceed(amendment) => {
-                let reader = &broker.replicas.reader;
-                let mut result = meter.excluding_waits(pin!(reader.fetch(params))).await;
-                amendment.apply(&mut result);
-                result
-            }
-            AccessDecision::Deny(result) => result,
-        };
-        let throttle = match meter.admit_fetch(&result) {
-            Ok(throttle) => throttle,
-            Err(throttle) => {
-                return self.empty_fetch_reply(&call.header, fetch::withhold(pending), throttle);
-            }
-        };
-        let finishing = pin!(fetch::finish(broker, &call, pending, result));
-        let mut response = meter.excluding_waits(finishing).await;
-        let reply = self.throttled_reply(&call.header, &mut response, throttle);
-        meter.charge_fetch_reply(&reply);
-        RequestProgress::Done(reply)
-    }
-
-    #[cold]
-    fn empty_fetch_reply(
-        &self,
-        header: &RequestHeader,
-        mut response: FetchResponse,
-        throttle: Duration,
-    ) -> RequestProgress {
-        RequestProgress::Done(self.throttled_reply(header, &mut response, throttle))
     }
 }
 

@@ -116,6 +116,7 @@ impl Dispatcher<ControllerApis> {
             validate_frame(envelope.request_data.clone(), FORWARDED_BYTES_MAX)
                 .map_err(|_| ErrorCode::UnsupportedVersion)?;
         let content = IncomingRequest {
+            channel: None,
             header,
             body,
             is_version_supported,

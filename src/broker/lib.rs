@@ -50,6 +50,7 @@ mod duplicates;
 mod envelope;
 mod error_mapping;
 mod fetch_memory;
+mod fetch_serving;
 mod forwarding;
 mod group_errors;
 mod handlers;

@@ -11,7 +11,7 @@ use ottla_base::env::{Clock, Env};
 use ottla_base::telemetry::RateLimit;
 use ottla_config::BrokerConfig;
 use ottla_metadata::Publisher;
-use ottla_net::PeerPool;
+use ottla_net::{LongPoll, PeerPool};
 use ottla_protocol::peer::PeerRequest;
 
 /// The connections to other brokers for one purpose.
@@ -70,13 +70,11 @@ impl BrokerPeers {
     pub(crate) async fn long_poll<R: PeerRequest>(
         &self,
         id: BrokerId,
-        request: &R,
-        version: i16,
-        silence_max: Duration,
+        poll: LongPoll<'_, R>,
         interruption: impl Future<Output = ()>,
-    ) -> Result<Option<R::Response>, String> {
+    ) -> Result<Vec<R::Response>, String> {
         let (address, epoch) = self.find_broker(id)?;
-        let poll = pin!(self.pool.long_poll(&address, request, version, silence_max, interruption));
+        let poll = pin!(self.pool.long_poll(&address, poll, interruption));
         self.unless_gone(id, epoch, poll).await?.map_err(|error| format!("{address}: {error}"))
     }
 

@@ -26,7 +26,7 @@
 //! - Only requests that wait for other clients (Fetch, JoinGroup, SyncGroup) are abandoned, after a
 //!   reset or at shutdown. As in Kafka, an orderly close is noticed only by the next write. A
 //!   ShareFetch is abandoned then too, because it would lock records for a consumer that is gone.
-//!   A follower's waiting Fetch is abandoned for its next request, and gets no response.
+//! - A follower's Fetch may get several responses, or none if its next request comes first.
 //!
 //! The meaning of a request, and anything about topics or groups, does not belong here.
 
@@ -35,6 +35,7 @@ mod connection;
 mod connector;
 mod error_response;
 mod events;
+mod fetch_channel;
 mod frames;
 mod handshake_workers;
 mod limits;
@@ -70,6 +71,7 @@ pub use connection::{ListenerSecurity, NetworkContext};
 pub use connector::{AddressRouter, PeerConnector};
 pub use error_response::write_error_response;
 pub use events::WarningRateLimits;
+pub use fetch_channel::FetchChannel;
 pub use handshake_workers::HandshakeWorkers;
 pub use limits::{
     ClusterSize, ConnectionLimit, ConnectionLimits, ConnectionQuotas, ConnectionSettings,
@@ -78,8 +80,8 @@ pub use limits::{
 pub use listener::{Acceptor, ShutdownSignal, serve};
 pub use memory::MemoryPool;
 pub use observer::{ConnectionFailure, ConnectionObserver, HEALTH_CHECK_CLIENT_ID};
-pub use peer_connection::PeerError;
-pub use peers::{PeerPool, ROUND_TRIP_MAX};
+pub use peer_connection::{PeerError, Succession};
+pub use peers::{LongPoll, PeerPool, ROUND_TRIP_MAX};
 pub use pending_logins::PendingLogins;
 pub use purpose::PeerPurpose;
 pub use sasl::SaslSettings;
@@ -111,6 +113,8 @@ pub struct IncomingRequest {
     pub peer: SocketAddr,
     pub listener: Arc<ListenerInfo>,
     pub session: Session,
+    /// Present for the Fetch of a follower.
+    pub channel: Option<Arc<FetchChannel>>,
 }
 
 /// The state of a request when [`Service::call`] returns.

@@ -1,12 +1,11 @@
 //! One connection to another node: its requests and their responses.
 
 use std::io;
-use std::pin::Pin;
-use std::task::{Context, Waker};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use ottla_base::env::{Instant, Route, Stream};
 use ottla_protocol::peer::{PeerRequest, read_response, write_request};
@@ -43,6 +42,15 @@ pub enum PeerError {
     ForeignProtocol,
 }
 
+/// What a long poll means for the earlier ones on its connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Succession {
+    /// Their responses are dropped.
+    Replaces,
+    /// Each of their responses is needed.
+    Continues,
+}
+
 pub(super) struct PeerConnection {
     pub stream: Stream,
     pub route: Route,
@@ -50,9 +58,13 @@ pub(super) struct PeerConnection {
     pub retires_at: Option<Instant>,
     /// That of the latest request.
     correlation_id: i32,
-    /// The number of requests since the last response. The peer may skip all but the latest.
-    unanswered_count: i32,
-    /// What has arrived of the next frame.
+    /// How many of the latest requests may yet get a response. The peer may skip all but the last.
+    open_count: i32,
+    /// How many of the latest requests have a caller for their responses.
+    wanted_count: i32,
+    /// The whole frames that have arrived.
+    frames: Bytes,
+    /// What has arrived after them.
     inbound: Vec<u8>,
     first_read_bytes: usize,
 }
@@ -64,19 +76,20 @@ impl PeerConnection {
             route: Route::default(),
             retires_at: None,
             correlation_id: 0,
-            unanswered_count: 0,
+            open_count: 0,
+            wanted_count: 0,
+            frames: Bytes::new(),
             inbound: Vec::new(),
             first_read_bytes: FIRST_READ_BYTES,
         }
     }
 
-    /// Unless a response is due, there is something to read only if the peer has closed it.
+    /// Unless a response may come, there is something to read only if the peer has closed it.
     pub fn is_open(&mut self) -> bool {
-        let mut cx = Context::from_waker(Waker::noop());
-        self.unanswered_count > 0
-            || Pin::new(&mut self.stream)
-                .poll_read(&mut cx, &mut ReadBuf::new(&mut [0]))
-                .is_pending()
+        match self.open_count {
+            0 => self.stream.read(&mut [0]).now_or_never().is_none(),
+            _ => self.read_some().now_or_never().is_none_or(|read| read.is_ok()),
+        }
     }
 
     pub fn is_within_frame(&self) -> bool {
@@ -89,9 +102,15 @@ impl PeerConnection {
         version: i16,
         client_id: &str,
     ) -> Result<R::Response, PeerError> {
-        self.send(request, version, client_id).await?;
+        self.send(request, version, client_id, Succession::Replaces).await?;
         loop {
-            if let Some(frame) = self.read_some().await? {
+            self.read_some().await?;
+            if let Some(frame) = self.take_response()? {
+                // A peer sends nothing unasked.
+                if !self.frames.is_empty() || self.is_within_frame() {
+                    return Err(PeerError::ForeignProtocol);
+                }
+                self.open_count = 0;
                 return Self::decode::<R>(frame, version);
             }
         }
@@ -102,15 +121,24 @@ impl PeerConnection {
         request: &R,
         version: i16,
         client_id: &str,
+        succession: Succession,
     ) -> Result<(), PeerError> {
+        self.wanted_count = match succession {
+            Succession::Replaces => 1,
+            // The connection that had the earlier responses is gone.
+            Succession::Continues if self.open_count == 0 => {
+                return Err(PeerError::Disconnected(io::ErrorKind::NotConnected.into()));
+            }
+            Succession::Continues => self.wanted_count.min(self.open_count) + 1,
+        };
         self.correlation_id = self.correlation_id.wrapping_add(1);
-        self.unanswered_count += 1;
+        self.open_count += 1;
         let mut frame = BytesMut::with_capacity(256);
         frame.put_u32(0); // The size is filled in below.
         write_request(request, version, self.correlation_id, client_id, &mut frame)?;
         let size = (frame.len() - 4) as u32;
         frame[..4].copy_from_slice(&size.to_be_bytes());
-        if self.unanswered_count > 1 {
+        if self.open_count > 1 {
             return self.write_while_reading(&frame).await;
         }
         self.stream.write_all(&frame).await.map_err(PeerError::Disconnected)?;
@@ -135,9 +163,7 @@ impl PeerConnection {
                 written = writing => written,
                 read = reader.read_to_end(&mut self.inbound) => read.and(Err(io::ErrorKind::UnexpectedEof.into())),
             };
-            written.map_err(PeerError::Disconnected)?;
-            // The new request cannot have its response yet.
-            self.take_response()?.map_or(Ok(()), |_| Err(PeerError::ForeignProtocol))
+            written.map_err(PeerError::Disconnected)
         })
     }
 
@@ -145,48 +171,58 @@ impl PeerConnection {
         Ok(read_response::<R>(frame, version)?.1)
     }
 
-    /// Reads once, and returns the response to the latest request if that completes it. Dropping
-    /// the future loses nothing.
-    pub async fn read_some(&mut self) -> Result<Option<Bytes>, PeerError> {
+    /// Reads once. Dropping the future loses nothing.
+    pub async fn read_some(&mut self) -> Result<(), PeerError> {
         let length = self.inbound.len();
         if length == self.inbound.capacity() {
             // One read can take the size and a small response together.
-            let missing_bytes = self.frame_end()?.map_or(self.first_read_bytes, |end| end - length);
+            let end = frame_end(&self.inbound)?.filter(|end| *end > length);
+            let missing_bytes = end.map_or(self.first_read_bytes, |end| end - length);
             self.inbound.reserve_exact(missing_bytes.min(length.max(READ_STEP_BYTES)));
         }
-        if self.stream.read_buf(&mut self.inbound).await.map_err(PeerError::Disconnected)? == 0 {
-            return Err(PeerError::Disconnected(io::ErrorKind::UnexpectedEof.into()));
+        match self.stream.read_buf(&mut self.inbound).await.map_err(PeerError::Disconnected)? {
+            0 => Err(PeerError::Disconnected(io::ErrorKind::UnexpectedEof.into())),
+            _ => Ok(()),
         }
-        self.take_response()
     }
 
-    fn frame_end(&self) -> Result<Option<usize>, PeerError> {
-        let end = self.inbound.first_chunk().map(|size| 4 + u32::from_be_bytes(*size) as usize);
-        if end > Some(RESPONSE_BYTES_MAX) { Err(PeerError::ForeignProtocol) } else { Ok(end) }
-    }
-
-    fn take_response(&mut self) -> Result<Option<Bytes>, PeerError> {
-        while let Some(end) = self.frame_end()?
-            && let Some(frame) = self.inbound.get(4..end)
-        {
+    /// The next wanted response that has arrived whole. Its request may get another one.
+    pub fn take_response(&mut self) -> Result<Option<Bytes>, PeerError> {
+        while let Some(frame) = self.take_frame()? {
             let id = frame.first_chunk().ok_or(PeerError::ForeignProtocol)?;
             let later_count = self.correlation_id.wrapping_sub(i32::from_be_bytes(*id));
-            if !(0..self.unanswered_count).contains(&later_count) {
+            if !(0..self.open_count).contains(&later_count) {
                 return Err(PeerError::ForeignProtocol);
             }
-            self.unanswered_count = later_count;
-            if later_count > 0 {
-                self.inbound.drain(..end);
-                continue;
+            self.open_count = later_count + 1;
+            if later_count < self.wanted_count {
+                return Ok(Some(frame));
             }
-            // A peer sends nothing unasked.
-            if self.inbound.len() > end {
-                return Err(PeerError::ForeignProtocol);
-            }
-            self.first_read_bytes =
-                if end > FIRST_READ_BYTES { LARGE_READ_BYTES } else { FIRST_READ_BYTES };
-            return Ok(Some(Bytes::from(std::mem::take(&mut self.inbound)).slice(4..)));
         }
         Ok(None)
     }
+
+    fn take_frame(&mut self) -> Result<Option<Bytes>, PeerError> {
+        if self.frames.is_empty() {
+            let mut whole_bytes = 0;
+            while let Some(end) = frame_end(&self.inbound[whole_bytes..])?
+                && whole_bytes + end <= self.inbound.len()
+            {
+                whole_bytes += end;
+            }
+            if whole_bytes == 0 {
+                return Ok(None);
+            }
+            let rest = self.inbound.split_off(whole_bytes);
+            self.frames = std::mem::replace(&mut self.inbound, rest).into();
+            self.first_read_bytes =
+                if whole_bytes > FIRST_READ_BYTES { LARGE_READ_BYTES } else { FIRST_READ_BYTES };
+        }
+        Ok(frame_end(&self.frames)?.map(|end| self.frames.split_to(end).slice(4..)))
+    }
+}
+
+fn frame_end(bytes: &[u8]) -> Result<Option<usize>, PeerError> {
+    let end = bytes.first_chunk().map(|size| 4 + u32::from_be_bytes(*size) as usize);
+    if end > Some(RESPONSE_BYTES_MAX) { Err(PeerError::ForeignProtocol) } else { Ok(end) }
 }

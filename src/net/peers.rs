@@ -14,7 +14,7 @@ use tokio::io::AsyncReadExt;
 use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::peer_connection::{PeerConnection, PeerError};
+use super::peer_connection::{PeerConnection, PeerError, Succession};
 use super::{PeerConnector, PeerPurpose};
 use ottla_base::common::lock;
 use ottla_base::env::{Clock, Instant, spawn_from_library};
@@ -33,6 +33,15 @@ pub struct PeerPool {
     client_id: &'static str,
     connections_max: usize,
     destinations: Mutex<BTreeMap<String, Arc<Destination>>>,
+}
+
+/// A request that the peer may hold back, or answer more than once.
+pub struct LongPoll<'a, R> {
+    pub request: &'a R,
+    pub version: i16,
+    pub succession: Succession,
+    /// It fails only after this long without a byte.
+    pub silence_max: Duration,
 }
 
 struct Destination {
@@ -108,43 +117,46 @@ impl PeerPool {
         result
     }
 
-    /// Like [`Self::call`], for a request that the peer may hold back, in a pool with one caller. It
-    /// fails only after `silence_max` without a byte. If `interruption` comes before the response,
-    /// this returns `None`, and the next request takes the place of this one on its connection.
+    /// Like [`Self::call`], in a pool with one caller. Returns the first response, or none if
+    /// `interruption` comes before it. A poll that continues others gets all that have arrived.
     ///
     /// # Errors
     /// The same as [`Self::call`].
     pub async fn long_poll<R: PeerRequest>(
         &self,
         address: &str,
-        request: &R,
-        version: i16,
-        silence_max: Duration,
+        LongPoll { request, version, succession, silence_max }: LongPoll<'_, R>,
         interruption: impl Future<Output = ()>,
-    ) -> Result<Option<R::Response>, PeerError> {
+    ) -> Result<Vec<R::Response>, PeerError> {
         let destination = self.destination(address);
         let explain = |error| self.connector.explain(address, error);
         let mut deadline = self.clock.deadline_in(silence_max);
         let mut connection =
             self.within(deadline, self.take_connection(address, &destination, deadline)).await?;
-        self.within(deadline, connection.send(request, version, self.client_id))
+        self.within(deadline, connection.send(request, version, self.client_id, succession))
             .await
             .map_err(explain)?;
         let mut interruption = std::pin::pin!(interruption);
-        let frame = loop {
-            let may_interrupt = !connection.is_within_frame();
-            let read = tokio::select! {
-                biased;
-                read = self.within(deadline, connection.read_some()) => read,
-                () = &mut interruption, if may_interrupt => break None,
-            };
-            match read.map_err(explain)? {
-                Some(frame) => break Some(frame),
-                None => deadline = self.clock.deadline_in(silence_max),
+        let mut responses = Vec::new();
+        loop {
+            if let Some(frame) = connection.take_response().map_err(explain)? {
+                responses.push(PeerConnection::decode::<R>(frame, version)?);
+                match succession {
+                    Succession::Replaces => break,
+                    Succession::Continues => continue,
+                }
             }
-        };
+            let may_interrupt = !connection.is_within_frame();
+            tokio::select! {
+                biased;
+                read = self.within(deadline, connection.read_some()) => read.map_err(explain)?,
+                () = std::future::ready(()), if !responses.is_empty() => break,
+                () = &mut interruption, if may_interrupt => break,
+            };
+            deadline = self.clock.deadline_in(silence_max);
+        }
         self.put_idle(&destination, connection);
-        frame.map(|frame| PeerConnection::decode::<R>(frame, version)).transpose()
+        Ok(responses)
     }
 
     async fn within<T>(

@@ -46,9 +46,18 @@ impl Fixture {
         &self,
         interruption: impl Future<Output = ()>,
     ) -> Result<Option<i16>, PeerError> {
-        let request = HeartbeatRequest::default();
-        let response = self.pool.long_poll(ADDRESS, &request, 0, SECOND, interruption).await?;
-        Ok(response.map(|it| it.error_code))
+        Ok(self.poll(Succession::Replaces, interruption).await?.pop())
+    }
+
+    async fn poll(
+        &self,
+        succession: Succession,
+        interruption: impl Future<Output = ()>,
+    ) -> Result<Vec<i16>, PeerError> {
+        let request = &HeartbeatRequest::default();
+        let poll = LongPoll { request, version: 0, succession, silence_max: SECOND };
+        let responses = self.pool.long_poll(ADDRESS, poll, interruption).await?;
+        Ok(responses.iter().map(|it| it.error_code).collect())
     }
 
     async fn accept(&self) -> PeerConnection {
@@ -158,6 +167,43 @@ async fn an_interrupted_poll_keeps_its_connection_whether_it_is_answered_or_not(
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_poll_that_continues_gets_every_response_and_one_that_replaces_only_its_own() {
+    use Succession::{Continues, Replaces};
+    let fixture = Fixture::new();
+    let again = |frame: &[u8], code| [&frame[..frame.len() - 1], &[code]].concat();
+    let responding = async {
+        let mut peer = fixture.accept().await;
+        let first = response(&mut peer, &[0, 1]).await;
+        peer.stream.write_all(&[again(&first, 1), again(&first, 2)].concat()).await.unwrap();
+        let second = response(&mut peer, &[0, 3]).await;
+        let third = response(&mut peer, &[0, 4]).await;
+        peer.stream.write_all(&[second, again(&third, 4)].concat()).await.unwrap();
+        let fourth = response(&mut peer, &[0, 6]).await;
+        peer.stream.write_all(&[again(&third, 5), fourth].concat()).await.unwrap();
+        peer
+    };
+    let polling = async {
+        let mut codes = Vec::new();
+        for succession in [Replaces, Continues, Continues, Replaces] {
+            codes.push(fixture.poll(succession, pending()).await.unwrap());
+        }
+        codes
+    };
+    assert_eq!(tokio::join!(polling, responding).0, [vec![1], vec![2], vec![3, 4], vec![6]]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_poll_cannot_continue_on_another_connection() {
+    let fixture = Fixture::new();
+    let (code, peer) =
+        tokio::join!(fixture.long_poll(pending()), fixture.accept_and_respond(&[0, 1]));
+    assert_eq!(code.unwrap(), Some(1));
+    drop(peer);
+    let outcome = fixture.poll(Succession::Continues, pending()).await;
+    assert!(matches!(outcome, Err(PeerError::Disconnected(_))));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_poll_waits_as_long_as_bytes_arrive() {
     let fixture = Fixture::new();
     let trickling = async {
@@ -179,7 +225,7 @@ async fn a_request_gets_past_a_response_that_fills_the_buffers() {
     let (mut own, mut peer) = (PeerConnection::new(own), PeerConnection::new(other));
     let request = HeartbeatRequest::default();
     let asking = async {
-        own.send(&request, 0, "").await.unwrap();
+        own.send(&request, 0, "", Succession::Replaces).await.unwrap();
         own.exchange(&request, 0, "").await.unwrap().error_code
     };
     let responding = async {

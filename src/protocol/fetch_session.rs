@@ -42,8 +42,18 @@ impl FetchSession {
     /// leaves out one that it has not yet been told to forget, unless it has news.
     pub fn ask_anew(&mut self, key: PartitionKey) {
         if self.forgotten.contains(&key) {
-            self.epoch = INITIAL_EPOCH;
+            self.restart();
         }
+    }
+
+    /// Has the next request start a new session.
+    pub fn restart(&mut self) {
+        self.epoch = INITIAL_EPOCH;
+    }
+
+    /// Whether the next request starts a new session.
+    pub fn is_new(&self) -> bool {
+        self.epoch == INITIAL_EPOCH
     }
 
     pub fn remove(&mut self, key: PartitionKey) {

@@ -63,7 +63,8 @@ pub use cleaner::LogCleaner;
 pub use error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 pub use fetch::{
     FetchParams, FetchPartition, FetchResult, FetchSessionError, FetchSessionParams,
-    FetchedPartition, ListOffsetParams, ParkingLimits, ParkingTerms, ReplicaReader, SessionTicket,
+    FetchedPartition, FollowerWindow, LAST_RESPONSE, ListOffsetParams, ParkingLimits, ParkingTerms,
+    Receipt, ReplicaReader, SessionTicket, Turn,
 };
 pub use gauges::count_partitions_with_late_transactions;
 pub use housekeeping::HousekeepingIntervals;

@@ -273,6 +273,7 @@ impl TestNode {
                 reliance: Reliance::NONE,
                 log_start_offset: -1,
                 high_watermark: Offset::MAX,
+                reported: None,
             };
         FetchParams {
             parked: None,

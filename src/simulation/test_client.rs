@@ -94,6 +94,7 @@ impl DispatchClient {
             host: Default::default(),
         };
         let incoming = IncomingRequest {
+            channel: None,
             header: RequestHeader { key, version, correlation_id: 0, client_id: None },
             body,
             is_version_supported: true,

@@ -24,8 +24,9 @@ use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_protocol::wire::ResponseRecords;
 use ottla_replica::{
     FetchParams, FetchPartition, FetchReader, FetchResult, FetchSessionParams, FetchedPartition,
-    FollowerFetch, IsolationLevel, LogReadInfo, ParkingLimits, ParkingTerms, Reliance,
-    ReplicaClientError, ReplicaError, SessionTicket, TopicRef, encode_reliance,
+    FollowerFetch, FollowerWindow, IsolationLevel, LAST_RESPONSE, LogReadInfo, ParkingLimits,
+    ParkingTerms, Receipt, Reliance, ReplicaClientError, ReplicaError, SessionTicket, TopicRef,
+    Turn, encode_reliance,
 };
 
 /// The least that a partition with records adds to a response besides them, in any version.
@@ -40,7 +41,34 @@ pub struct PendingFetch<'a> {
     /// The partitions of a new session, including those that authorization removes from the read.
     requested: Vec<FetchPartition>,
     begun_at: Instant,
+    window: Option<FollowerWindow>,
     _permit: Option<FetchPermit<'a>>,
+}
+
+impl PendingFetch<'_> {
+    #[inline]
+    pub fn turn(&self, params: &FetchParams) -> Turn {
+        match &self.window {
+            Some(window) => window.turn(params.max_bytes, self.begun_at),
+            None => Turn::Now { bytes_max: params.max_bytes },
+        }
+    }
+}
+
+#[inline]
+pub fn receipt_of(request: &FetchRequest) -> Receipt {
+    match request.applied_response {
+        number @ 0.. if is_follower(request) => Receipt::Until(number),
+        _ => Receipt::Absent,
+    }
+}
+
+/// Leaves of a follower's request what still holds when the leader goes on with it.
+pub fn repeat(request: &mut FetchRequest) {
+    request.topics = Vec::new();
+    request.forgotten_topics_data = Vec::new();
+    // Without its epoch, a fetch proves nothing about the follower.
+    request.replica_state.replica_epoch = -1;
 }
 
 /// Resolves the request's topics and merges it into its fetch session. Without an
@@ -52,6 +80,7 @@ pub async fn begin<'a>(
     broker: &'a Broker,
     call: &Call<FetchRequest>,
     access_revision: Option<u64>,
+    receipt: Receipt,
 ) -> Result<(FetchParams, PendingFetch<'a>), FetchResponse> {
     let request = &call.request;
     let version = call.header.version;
@@ -71,7 +100,7 @@ pub async fn begin<'a>(
     let context = broker
         .replicas
         .fetch_sessions
-        .begin_fetch(session_params(broker, call, parking), begun_at)
+        .begin_fetch(session_params(broker, call, parking, receipt), begun_at)
         .map_err(|error| error_response(error_mapping::fetch_session_code(&error)))?;
     let requested =
         if context.ticket.creates_session() { context.partitions.clone() } else { Vec::new() };
@@ -81,7 +110,9 @@ pub async fn begin<'a>(
     if permit.as_ref().is_some_and(|permit| !permit.may_wait) {
         params.max_wait = Duration::ZERO;
     }
-    Ok((params, PendingFetch { ticket: context.ticket, requested, begun_at, _permit: permit }))
+    let ticket = context.ticket;
+    let window = if receipt == Receipt::Absent { None } else { ticket.window() };
+    Ok((params, PendingFetch { ticket, requested, begun_at, window, _permit: permit }))
 }
 
 /// Updates the session and builds the response.
@@ -98,7 +129,13 @@ pub async fn finish(
             if !is_follower(&call.request) {
                 result.count_as_sent();
             }
-            to_response(broker, call, result, records, session_id)
+            let number = match &pending.window {
+                Some(window) => window.note_response(&result, broker.env.clock.now()),
+                None => LAST_RESPONSE,
+            };
+            let mut response = to_response(broker, call, result, records, session_id);
+            response.number = number;
+            response
         }
         Err(error) => error_response(error_mapping::fetch_session_code(&error)),
     }
@@ -184,6 +221,7 @@ fn session_params<'a>(
     broker: &Broker,
     call: &'a Call<FetchRequest>,
     parking: Option<ParkingTerms>,
+    receipt: Receipt,
 ) -> FetchSessionParams<'a> {
     let request = &call.request;
     let by_topic_id = call.header.version >= 13;
@@ -212,6 +250,7 @@ fn session_params<'a>(
             },
             log_start_offset: partition.log_start_offset,
             high_watermark: partition.high_watermark,
+            reported: None,
         }));
     }
     let forgotten = request.forgotten_topics_data.iter().flat_map(|forgotten| {
@@ -226,6 +265,7 @@ fn session_params<'a>(
         privileged: is_follower(request),
         parking,
         parking_limits: is_follower(request).then(|| parking_limits(broker, request)),
+        receipt,
         partitions: requested,
         forgotten: forgotten.collect(),
     }

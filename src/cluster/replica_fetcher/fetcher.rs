@@ -3,6 +3,9 @@
 //! It appends a response itself and then sends the next request, which is the acknowledgement. An
 //! error pauses only its partition, and only for a while. The work of a round grows with the
 //! partitions that have changed, not with those that are followed.
+//!
+//! The leader of replicas in the ISR may go ahead, and read where it assumes them to be (D55). From
+//! then on only records that continue a log exactly are taken. Anything else starts a new session.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,6 +22,8 @@ use crate::{BrokerPeers, describe_code};
 use bytes::Bytes;
 use ottla_base::common::{LeaderEpoch, Offset, RetryBackoff, TopicId, millis};
 use ottla_base::env::Instant;
+use ottla_base::reached;
+use ottla_net::{LongPoll, Succession};
 use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::fetch_session::FetchSession;
@@ -28,8 +33,8 @@ use ottla_protocol::messages::fetch::{
 use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_protocol::wire::ResponseRecords;
 use ottla_replica::{
-    FetchPosition, FollowerStep, LeaderRecords, Partition, PendingTruncation, Reliance, Truncation,
-    encode_reliance,
+    FetchPosition, FollowerStep, LAST_RESPONSE, LeaderRecords, Partition, PendingTruncation,
+    Reliance, Truncation, encode_reliance,
 };
 
 /// Later releases must keep serving this version, or a rolling upgrade would stop replication.
@@ -48,6 +53,8 @@ pub(super) struct Fetcher {
     progress: Arc<FetcherProgress>,
     partitions: BTreeMap<PartitionKey, FollowedPartition>,
     session: FetchSession,
+    /// The number of the last response, once the leader has gone ahead in this session.
+    applied_response: Option<i64>,
     /// The partitions whose next step has to be looked up.
     stale: BTreeSet<PartitionKey>,
     /// The partitions that are left out after an error, and when each of them resumes.
@@ -60,14 +67,14 @@ pub(super) struct Fetcher {
 
 struct FollowedPartition {
     partition: Arc<Partition>,
-    /// The position that the session fetches from, or `None` while the partition is not in it.
+    /// The position that the next response must continue, or `None` if it is ignored.
     position: Option<FetchPosition>,
     backoff: RetryBackoff,
 }
 
 /// How a request to the leader has ended.
 enum Exchange {
-    Response(FetchResponse),
+    Responses(Vec<FetchResponse>),
     /// The connection failed, or the leader rejected the whole request.
     Failed(String),
     /// A partition was added or has a new leader epoch, which cannot wait for the response.
@@ -88,6 +95,7 @@ impl Fetcher {
             progress,
             partitions: BTreeMap::new(),
             session: FetchSession::default(),
+            applied_response: None,
             stale: BTreeSet::new(),
             paused: BTreeMap::new(),
             truncations: Vec::new(),
@@ -124,13 +132,15 @@ impl Fetcher {
                 Some(pacer) => Box::pin(pacer.run(exchange)).await,
                 None => (exchange.await, None),
             };
-            may_wait = matches!(exchange, Exchange::Response(_));
+            may_wait = matches!(exchange, Exchange::Responses(_));
             match exchange {
-                Exchange::Response(response) => {
+                Exchange::Responses(responses) => {
                     backoff = RetryBackoff::default();
                     self.progress.has_response.store(true, Ordering::Relaxed);
-                    self.session.on_response(&request, response.session_id);
-                    self.apply_response(response).await;
+                    for response in responses {
+                        self.session.on_response(&request, response.session_id);
+                        self.apply_response(response).await;
+                    }
                 }
                 Exchange::Failed(error) => {
                     drop(turn);
@@ -181,12 +191,19 @@ impl Fetcher {
             }
             std::future::pending().await
         };
-        match peers.long_poll(leader, request, FETCH_VERSION, silence_max, interruption).await {
-            Ok(Some(response)) => match ErrorCode::check(response.error_code) {
-                Ok(()) => Exchange::Response(response),
-                Err(code) => Exchange::Failed(code.name().to_owned()),
-            },
-            Ok(None) => Exchange::Interrupted,
+        let succession = match request.applied_response {
+            ..=LAST_RESPONSE => Succession::Replaces,
+            _ => Succession::Continues,
+        };
+        let poll = LongPoll { request, version: FETCH_VERSION, succession, silence_max };
+        match peers.long_poll(leader, poll, interruption).await {
+            Ok(responses) if responses.is_empty() => Exchange::Interrupted,
+            Ok(responses) => {
+                match responses.iter().try_for_each(|it| ErrorCode::check(it.error_code)) {
+                    Ok(()) => Exchange::Responses(responses),
+                    Err(code) => Exchange::Failed(code.name().to_owned()),
+                }
+            }
             Err(error) => Exchange::Failed(error),
         }
     }
@@ -295,7 +312,11 @@ impl Fetcher {
             ..FetchPartition::default()
         };
         self.session.set(key, request);
-        self.partitions.entry(key).and_modify(|followed| followed.position = Some(position));
+        let expected = self.partitions.get_mut(&key).and_then(|it| it.position.replace(position));
+        if self.applied_response.is_some() && expected != Some(position) {
+            reached!("follower out of step with its leader");
+            self.session.restart();
+        }
     }
 
     /// The lowest of the limits on a response. Under a memory ceiling, the fetchers of all leaders
@@ -332,6 +353,12 @@ impl Fetcher {
             max_bytes: self.response_bytes_max(settings.replica_fetch_response_max_bytes, pacer),
             ..FetchRequest::default()
         };
+        if self.session.is_new() {
+            self.applied_response = None;
+        }
+        if self.id.lane.is_in_sync() {
+            request.applied_response = self.applied_response.unwrap_or(LAST_RESPONSE);
+        }
         self.session.complete_request(&mut request);
         request
     }
@@ -361,6 +388,9 @@ impl Fetcher {
                 }
             }
         }
+        if self.applied_response.is_some() || response.number != LAST_RESPONSE {
+            self.applied_response = Some(response.number);
+        }
         self.progress.lag.store(lag, Ordering::Relaxed);
         if self.id.lane == FetcherLane::Throttled {
             let throttle = &self.context.replicas.follower.throttle;
@@ -377,69 +407,98 @@ impl Fetcher {
     fn apply_partition(
         &mut self,
         key: PartitionKey,
-        position: FetchPosition,
+        mut position: FetchPosition,
         data: &PartitionData,
         batches: &Bytes,
     ) -> bool {
         let Some(followed) = self.partitions.get_mut(&key) else { return true };
         let partition = followed.partition.clone();
         let follower = &self.context.replicas.follower;
+        if self.applied_response.is_some() && !is_plain_sequel(position, data, batches) {
+            followed.position = None;
+            return true;
+        }
         if data.purged_below > position.end_offset
             && !follower.check_leader_purges(&partition, position, data.purged_below)
         {
             return false;
         }
-        let first_batch = BatchHeader::parse(batches).ok();
-        let first_offset = first_batch.map_or(position.end_offset, |header| header.base_offset);
-        let truncation = match ErrorCode::check(data.error_code) {
-            Ok(()) if data.diverging_epoch.end_offset >= 0 => Truncation::Diverged {
-                epoch: LeaderEpoch(data.diverging_epoch.epoch),
-                end_offset: data.diverging_epoch.end_offset,
-            },
-            // Replicas share the bounds of their batches, so an offset in this log is corrupt.
-            Ok(()) if first_offset < position.end_offset && position.last_epoch.is_some() => {
-                Truncation::DivergedAt(first_offset)
+        if let Some(truncation) = find_truncation(&partition, position, data, batches) {
+            self.truncations.push(PendingTruncation { partition, position, truncation });
+            return true;
+        }
+        if let Err(code) = ErrorCode::check(data.error_code) {
+            // A leader that had no room for what precedes its segments is asked again.
+            if !is_metadata_lag(code) && code != ErrorCode::OffsetMovedToTieredStorage {
+                let (name, code) = (partition.name(), describe_code(code));
+                self.peers.warn(self.id.leader, &format_args!("Fetch of {name}: {code}"));
             }
-            Ok(()) if has_restarted_alone(&partition, position, data) => Truncation::DivergedAt(0),
-            Ok(()) => {
-                let (high_watermark, start_offset) = (data.high_watermark, data.log_start_offset);
-                let reliance = reliance_of(data);
-                let records = LeaderRecords { batches, high_watermark, start_offset, reliance };
-                if matches!(self.id.lane, FetcherLane::CatchingUp(_) | FetcherLane::Throttled)
-                    && partition.with_log(|log| log.start_offset() < start_offset).unwrap_or(false)
-                {
-                    self.raised_starts.push(partition.clone());
-                }
-                let is_appended = follower.append(&partition, position, &records);
-                if is_appended {
-                    followed.backoff = RetryBackoff::default();
-                }
-                return is_appended;
-            }
-            // With this error, the two fields hold the start and the end of the leader's log.
-            Err(ErrorCode::OffsetOutOfRange) if data.log_start_offset > position.end_offset => {
-                Truncation::skip_to_start(data.log_start_offset)
-            }
-            Err(ErrorCode::OffsetOutOfRange)
-                if (0..position.end_offset).contains(&data.high_watermark) =>
-            {
-                Truncation::DivergedAt(data.high_watermark)
-            }
-            Err(ErrorCode::OffsetMovedToTieredStorage) => {
-                let Some(skip) = Truncation::skip_history(batches, position) else { return false };
-                skip
-            }
-            Err(code) => {
-                if !is_metadata_lag(code) {
-                    let name = partition.name();
-                    let code = describe_code(code);
-                    self.peers.warn(self.id.leader, &format_args!("Fetch of {name}: {code}"));
-                }
-                return false;
-            }
-        };
-        self.truncations.push(PendingTruncation { partition, position, truncation });
-        true
+            return false;
+        }
+        let (high_watermark, start_offset) = (data.high_watermark, data.log_start_offset);
+        let reliance = reliance_of(data);
+        let records = LeaderRecords { batches, high_watermark, start_offset, reliance };
+        if !self.id.lane.is_in_sync()
+            && partition.with_log(|log| log.start_offset() < start_offset).unwrap_or(false)
+        {
+            self.raised_starts.push(partition.clone());
+        }
+        let is_appended = follower.append(&partition, &mut position, &records);
+        if is_appended {
+            followed.backoff = RetryBackoff::default();
+            followed.position = Some(position);
+        }
+        is_appended
+    }
+}
+
+fn first_offset(batches: &Bytes, position: FetchPosition) -> Offset {
+    BatchHeader::parse(batches).map_or(position.end_offset, |header| header.base_offset)
+}
+
+/// The cut that the leader's answer to a fetch at `position` asks for.
+fn find_truncation(
+    partition: &Partition,
+    position: FetchPosition,
+    data: &PartitionData,
+    batches: &Bytes,
+) -> Option<Truncation> {
+    let first_offset = first_offset(batches, position);
+    match ErrorCode::check(data.error_code) {
+        Ok(()) if data.diverging_epoch.end_offset >= 0 => Some(Truncation::Diverged {
+            epoch: LeaderEpoch(data.diverging_epoch.epoch),
+            end_offset: data.diverging_epoch.end_offset,
+        }),
+        // Replicas share the bounds of their batches, so an offset in this log is corrupt.
+        Ok(()) if first_offset < position.end_offset && position.last_epoch.is_some() => {
+            Some(Truncation::DivergedAt(first_offset))
+        }
+        Ok(()) if has_restarted_alone(partition, position, data) => Some(Truncation::DivergedAt(0)),
+        // With this error, the two fields hold the start and the end of the leader's log.
+        Err(ErrorCode::OffsetOutOfRange) if data.log_start_offset > position.end_offset => {
+            Some(Truncation::skip_to_start(data.log_start_offset))
+        }
+        Err(ErrorCode::OffsetOutOfRange)
+            if (0..position.end_offset).contains(&data.high_watermark) =>
+        {
+            Some(Truncation::DivergedAt(data.high_watermark))
+        }
+        Err(ErrorCode::OffsetMovedToTieredStorage) => Truncation::skip_history(batches, position),
+        Ok(()) | Err(_) => None,
+    }
+}
+
+/// Whether `data` is harmless even if the leader has not read it at `position`: it continues the log
+/// there without a gap, or only pauses the partition.
+fn is_plain_sequel(position: FetchPosition, data: &PartitionData, batches: &Bytes) -> bool {
+    match ErrorCode::check(data.error_code) {
+        Ok(()) => {
+            first_offset(batches, position) == position.end_offset
+                && data.diverging_epoch.end_offset < 0
+                && data.purged_below <= position.end_offset
+                && (position.last_epoch.is_some() || data.log_start_offset >= position.end_offset)
+        }
+        Err(code) => is_metadata_lag(code),
     }
 }
 

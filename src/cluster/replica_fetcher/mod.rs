@@ -1,7 +1,7 @@
 //! Fetches the records of the partitions that this broker follows (Kafka: `ReplicaFetcherManager`).
 //!
 //! This file assigns each such partition to a fetcher. `fetcher.rs` is the task that fetches a set
-//! of partitions from one leader, with one request in flight.
+//! of partitions from one leader.
 //! `pacing.rs` holds back the fetchers of replicas outside the ISR. `repair.rs` fetches for the
 //! repair of corrupt segments. `reachability.rs` finds the leaders that do not answer.
 
@@ -43,10 +43,17 @@ enum FetcherLane {
     /// One of `num.replica.fetchers`.
     Plain(u32),
     /// With `flush.messages=1`, each fetch waits for the disk.
-    Flushing,
+    Flushing(u32),
     /// The responses for replicas outside the ISR are large, and no producer waits for them.
     CatchingUp(u32),
     Throttled,
+}
+
+impl FetcherLane {
+    /// Whether producers wait for these replicas.
+    fn is_in_sync(self) -> bool {
+        matches!(self, Self::Plain(_) | Self::Flushing(_))
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -239,7 +246,7 @@ impl ReplicaFetchers {
                 FetcherLane::Throttled
             }
             false => FetcherLane::CatchingUp(spread % count),
-            true if config.flush_messages <= 1 => FetcherLane::Flushing,
+            true if config.flush_messages <= 1 => FetcherLane::Flushing(spread % count),
             true => FetcherLane::Plain(spread % count),
         }
     }

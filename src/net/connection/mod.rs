@@ -37,8 +37,8 @@ use super::response_queue::ResponseQueue;
 use super::sasl::SaslAuthenticator;
 use super::validation::{InvalidFrameError, ValidatedRequest, validate_frame};
 use super::{
-    CloseReason, ConnectionObserver, IncomingRequest, ListenerInfo, PeerPurpose, Reply,
-    RequestProgress, Service, ShutdownSignal, UNEXPECTED_TLS,
+    CloseReason, ConnectionObserver, FetchChannel, IncomingRequest, ListenerInfo, PeerPurpose,
+    Reply, RequestProgress, Service, ShutdownSignal, UNEXPECTED_TLS,
 };
 use alarm::Alarm;
 use charges::RequestCharges;
@@ -451,7 +451,10 @@ impl<S: Service> Connection<S> {
 
     #[inline]
     fn to_incoming(&self, request: ValidatedRequest) -> IncomingRequest {
+        let is_of_follower = request.header.key == ApiKey::Fetch
+            && request.header.client_id.as_deref() == Some(PeerPurpose::ReplicaFetcher.client_id());
         IncomingRequest {
+            channel: is_of_follower.then(Arc::<FetchChannel>::default),
             header: request.header,
             body: request.body,
             is_version_supported: request.is_version_supported,
@@ -474,13 +477,14 @@ impl<S: Service> Connection<S> {
     ) -> Result<thread::Result<RequestProgress>, DisconnectReason> {
         let key = incoming.header.key;
         self.has_sent_share_fetch |= key == ApiKey::ShareFetch;
-        let is_replaceable = key == ApiKey::Fetch
-            && incoming.header.client_id.as_deref()
-                == Some(PeerPurpose::ReplicaFetcher.client_id());
+        let channel = incoming.channel.clone();
         let call = pin!(service.call(incoming));
         let mut call = AssertUnwindSafe(call).catch_unwind();
         loop {
             let event = poll_fn(|cx| {
+                if let Some(channel) = &channel {
+                    channel.set_replaced(!self.inbound.is_empty());
+                }
                 if let Poll::Ready(progress) = call.poll_unpin(cx) {
                     return Poll::Ready(ConnectionEvent::CallFinished(progress));
                 }
@@ -492,8 +496,8 @@ impl<S: Service> Connection<S> {
                         self.discards_responses = true;
                         return Poll::Ready(ConnectionEvent::CallAbandoned);
                     }
-                    if is_replaceable && !self.inbound.is_empty() {
-                        return Poll::Ready(ConnectionEvent::CallAbandoned);
+                    if let Some(reply) = channel.as_ref().and_then(|it| it.take_reply()) {
+                        return Poll::Ready(ConnectionEvent::Acked(reply));
                     }
                 } else if let Some(charges) = charges {
                     charges.settle(&self.context);
@@ -506,6 +510,9 @@ impl<S: Service> Connection<S> {
                     return Ok(Ok(RequestProgress::Done(Reply::NoResponse)));
                 }
                 event => self.handle_event_while_busy(event)?,
+            }
+            if channel.is_some() && self.has_response_backlog() {
+                Box::pin(self.flush()).await?;
             }
         }
     }

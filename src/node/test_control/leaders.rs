@@ -86,6 +86,7 @@ impl Leader {
             reliance: Reliance::NONE,
             log_start_offset: -1,
             high_watermark: Offset::MAX,
+            reported: None,
         };
         let params = FetchParams {
             reader: FetchReader::LeaderOnly,

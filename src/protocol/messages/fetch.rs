@@ -4,7 +4,8 @@ use crate::dsl::messages;
 
 messages! {
     /// `is_repair` is Ottla's own field. With it, a replica asks any other one, leader or not, for
-    /// records whose local copy is corrupt.
+    /// records whose local copy is corrupt. So is `applied_response`, with which a follower takes
+    /// responses ahead of its requests. It is the `number` of the last one that it has applied.
     struct FetchRequest "4-18" flexible "12+" {
         cluster_id: string, "12+", null "12+", tag 0 = None;
         replica_id: int32, "0-14" = -1;
@@ -19,6 +20,7 @@ messages! {
         forgotten_topics_data: [ForgottenTopic], "7+";
         rack_id: string, "11+";
         is_repair: bool, "17+", tag 20010;
+        applied_response: int64, "18+", tag 20011 = -1;
     }
 
     struct ReplicaState {
@@ -54,12 +56,15 @@ messages! {
         partitions: [int32], "7+";
     }
 
+    /// `number` is Ottla's own field. Unless it is 0, the leader reads on behind this response, and may
+    /// answer the same request again.
     struct FetchResponse "4-18" flexible "12+" {
         throttle_time_ms: int32, "1+";
         error_code: int16, "7+";
         session_id: int32, "7+";
         responses: [FetchableTopicResponse], "0+";
         node_endpoints: [NodeEndpoint], "16+", tag 0;
+        number: int64, "18+", tag 20010;
     }
 
     struct FetchableTopicResponse {

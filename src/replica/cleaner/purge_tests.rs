@@ -45,7 +45,7 @@ fn replicate_batch(node: &TestNode, batch_at: impl FnOnce(Offset) -> BatchBuilde
     let (batches, high_watermark) = (&builder.build(), position.end_offset + 1);
     let reliance = Reliance { until: LEADER_RELIES_UNTIL, epoch: Some(LeaderEpoch(0)) };
     let records = LeaderRecords { batches, high_watermark, start_offset: 0, reliance };
-    assert!(node.replicas.follower.append(&partition, position, &records));
+    assert!(node.replicas.follower.append(&partition, &mut { position }, &records));
 }
 
 fn record(offset: Offset, key: &str, value: Option<&str>) -> BatchBuilder {
@@ -214,9 +214,9 @@ async fn a_removed_segment_does_not_pass_for_a_gap_of_the_leaders_compaction() {
     let mut flipped = batches.to_vec();
     *flipped.last_mut().unwrap() ^= 1;
     let flipped = LeaderRecords { batches: &flipped.into(), ..records };
-    assert!(!follower.append(&partition, position, &flipped));
+    assert!(!follower.append(&partition, &mut { position }, &flipped));
     assert!(matches!(follower.next_step(&partition), FollowerStep::Fetch { .. }));
-    assert!(!follower.append(&partition, position, &records));
+    assert!(!follower.append(&partition, &mut { position }, &records));
     assert_eq!(follower.next_step(&partition), FollowerStep::Repair { position, offset: 0 });
 }
 

@@ -7,8 +7,9 @@
 //! 3. `records.rs` verifies the slices if necessary, and copies the small ones into memory. `net`
 //!    sends the others directly from their files.
 //!
-//! `parking.rs` leaves a session's idle partitions out of its fetches, and `list_offsets.rs` serves
-//! ListOffsets. `batches.rs` reads for share groups.
+//! `parking.rs` leaves a session's idle partitions out of its fetches, and `window.rs` lets a follower's
+//! responses run ahead of its requests. `list_offsets.rs` serves ListOffsets.
+//! `repeats.rs` drops the partitions that a request repeats, and `batches.rs` reads for share groups.
 //!
 //! Records are located and read without holding the partition's lock, and so are the aborted
 //! transactions that they may belong to.
@@ -18,7 +19,9 @@ mod list_offsets;
 mod parking;
 mod planner;
 mod records;
+mod repeats;
 mod session;
+mod window;
 
 use std::sync::{Arc, OnceLock};
 
@@ -42,6 +45,7 @@ pub use planner::{FetchParams, FetchPartition, FetchResult, FetchedPartition};
 pub(super) use records::COPIED_BYTES_MAX;
 pub(super) use session::FetchSessionCache;
 pub use session::{FetchSessionError, FetchSessionParams, SessionTicket};
+pub use window::{FollowerWindow, LAST_RESPONSE, Receipt, Turn};
 
 /// Serves reads from the partitions that this broker leads.
 pub struct ReplicaReader {

@@ -152,7 +152,7 @@ impl FetchSession {
         &mut self,
         terms: Option<ParkingTerms>,
         limits: Option<ParkingLimits>,
-        now: Instant,
+        due_at: Option<Instant>,
     ) {
         if self.parking.terms != terms || self.parking.has_limits != limits.is_some() {
             self.unpark_all();
@@ -160,7 +160,7 @@ impl FetchSession {
         self.parking.terms = terms;
         self.parking.has_limits = limits.is_some();
         let mut positions = self.parking.returned.take();
-        if let Some(limits) = limits {
+        if let Some((limits, now)) = limits.zip(due_at) {
             positions.extend(due_positions(&self.parking.uncommitted, limits.uncommitted, now));
             positions.extend(due_positions(&self.parking.committed, limits.committed, now));
         }
@@ -199,7 +199,8 @@ impl FetchSession {
         }
         let Ok(partition) = topic.partition(request.partition) else { return false };
         let ticket = Ticket::new(&self.parking.returned, position);
-        let is_parked = partition.park(&request.read_params(fetch, 0), cached.sent, ticket);
+        let params = request.read_params(fetch, 0);
+        let is_parked = partition.park(&params, cached.sent, request.reported_offset(), ticket);
         if is_parked && let Some(mut cached) = self.partitions.remove(&position) {
             // The topic may have been created since the client named it.
             if !cached.request.topic.is_same(&request.topic) {

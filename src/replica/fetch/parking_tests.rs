@@ -3,7 +3,7 @@
 use uuid::Uuid;
 
 use super::*;
-use crate::fetch::{FetchParams, FetchSessionParams};
+use crate::fetch::{FetchParams, FetchSessionParams, Receipt};
 use crate::testing::{TestNode, batch, partition_change, partition_record};
 use ottla_base::common::BrokerId;
 use ottla_protocol::records::metadata::{MetadataRecord, TopicRecord};
@@ -51,6 +51,7 @@ impl Session {
                 access_revision: 0,
             }),
             parking_limits: is_follower.then_some(LIMITS),
+            receipt: Receipt::Absent,
             partitions,
             forgotten: self
                 .forgotten

@@ -10,8 +10,8 @@ use super::ReplicaReader;
 use super::parking::ParkedPartitions;
 use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 use crate::partition::{
-    FetchReader, FollowerFetch, IsolationLevel, LogReadInfo, Partition, PartitionReadParams,
-    ReturnedTickets, Ticket, retry_if_segment_deleted,
+    FetchReader, IsolationLevel, LogReadInfo, Partition, PartitionReadParams, ReturnedTickets,
+    Ticket, retry_if_segment_deleted,
 };
 use crate::topics::TopicRef;
 use ottla_base::common::{LeaderEpoch, Offset};
@@ -53,6 +53,8 @@ pub struct FetchPartition {
     pub log_start_offset: Offset,
     /// The fetch of a follower ends once the high watermark is above this (KIP-1166).
     pub high_watermark: Offset,
+    /// What the follower has said, if the other fields have gone ahead of that (`window.rs`).
+    pub reported: Option<Arc<FetchPartition>>,
 }
 
 impl FetchPartition {
@@ -163,9 +165,7 @@ impl ReplicaReader {
         if let FetchReader::Follower(follower) = &mut params.reader {
             follower.is_over_quota = !self.leader_throttle.delay().is_zero();
         }
-        if let FetchReader::Follower(follower) = &params.reader {
-            self.record_progress(follower, &params);
-        }
+        self.record_progress(&params);
         let parked = params.parked.take();
         let parking = parked.as_ref().map_or(Ok(0), |it| it.park_from(&mut params));
         if parking.is_err() {
@@ -206,12 +206,14 @@ impl ReplicaReader {
 
     /// Notes how far the follower is in all partitions before any is read, since that is what
     /// producers wait for.
-    fn record_progress(&self, follower: &FollowerFetch, params: &FetchParams) {
+    #[inline]
+    pub fn record_progress(&self, params: &FetchParams) {
+        let FetchReader::Follower(follower) = &params.reader else { return };
         for request in &params.partitions {
             let TopicRef::Known(topic) = &request.topic else { continue };
             let Ok(partition) = topic.partition(request.partition) else { continue };
-            let position = request.read_params(params, 0);
-            if partition.record_follower_fetch(follower, &position) {
+            let position = request.reported().read_params(params, 0);
+            if partition.record_follower_fetch(follower, &position, request.fetch_offset) {
                 self.isr_manager.watch(&partition);
             }
         }

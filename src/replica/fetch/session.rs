@@ -13,6 +13,8 @@ use prometheus::IntCounter;
 
 use super::parking::{ParkedPartitions, Parking, ParkingLimits, ParkingTerms};
 use super::planner::{FetchPartition, FetchResult, FetchedPartition};
+use super::repeats::deduplicate;
+use super::window::{FollowerWindow, Receipt, Window};
 use crate::error::{ReplicaClientError, ReplicaError};
 use crate::partition::SentOffsets;
 use crate::topics::TopicRef;
@@ -58,6 +60,7 @@ pub struct FetchSessionParams<'a> {
     pub parking: Option<ParkingTerms>,
     /// Present for a follower.
     pub parking_limits: Option<ParkingLimits>,
+    pub receipt: Receipt,
     /// The added or changed partitions, or all partitions in a full fetch.
     pub partitions: Vec<FetchPartition>,
     pub forgotten: Vec<(TopicRef, i32)>,
@@ -79,6 +82,14 @@ impl SessionTicket {
     #[inline]
     pub fn creates_session(&self) -> bool {
         matches!(self.0, FetchKind::Full(_))
+    }
+
+    /// The window of an existing session.
+    pub fn window(&self) -> Option<FollowerWindow> {
+        match &self.0 {
+            FetchKind::Incremental { session, .. } => Some(FollowerWindow(session.clone())),
+            FetchKind::Sessionless | FetchKind::Full(_) => None,
+        }
     }
 
     /// Ends the fetch without a result, and returns the session id for its empty response. The
@@ -106,14 +117,14 @@ struct NewSession {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-enum TopicKey {
+pub(super) enum TopicKey {
     Name(TopicName),
     Id(TopicId),
 }
 
 type PartitionKey = (TopicKey, i32);
 
-fn partition_key(topic: &TopicRef, partition: i32, by_topic_id: bool) -> PartitionKey {
+pub(super) fn partition_key(topic: &TopicRef, partition: i32, by_topic_id: bool) -> PartitionKey {
     match by_topic_id {
         true => (TopicKey::Id(topic.id()), partition),
         false => (TopicKey::Name(topic.name().into()), partition),
@@ -132,6 +143,7 @@ pub(super) struct FetchSession {
     /// The partitions in serving order. One that returned records moves to the back, for fairness.
     pub partitions: BTreeMap<u64, Box<CachedPartition>>,
     pub parking: Parking,
+    pub window: Window,
     /// Each partition's key in `partitions` or `parking`.
     positions: HashMap<PartitionKey, u64, ahash::RandomState>,
     next_position: u64,
@@ -145,6 +157,8 @@ pub(super) struct CachedPartition {
     /// The latest request has named it.
     pub is_changed: bool,
     pub sent: SentOffsets,
+    /// The latest response that `request` assumes to be applied, or 0.
+    pub response_number: i64,
 }
 
 impl FetchSession {
@@ -152,20 +166,29 @@ impl FetchSession {
         self.positions.len()
     }
 
-    fn position_of(&self, request: &FetchPartition) -> Option<u64> {
-        self.positions
-            .get(&partition_key(&request.topic, request.partition, self.by_topic_id))
-            .copied()
+    fn position_of(&self, topic: &TopicRef, partition: i32) -> Option<u64> {
+        self.positions.get(&partition_key(topic, partition, self.by_topic_id)).copied()
+    }
+
+    /// Finds a partition that is not parked.
+    pub fn find_running(&mut self, topic: &TopicRef, index: i32) -> Option<&mut CachedPartition> {
+        let position = self.position_of(topic, index)?;
+        self.partitions.get_mut(&position).map(Box::as_mut)
     }
 
     fn add(&mut self, request: FetchPartition, fetched: Option<&FetchedPartition>) {
-        let position = self.position_of(&request);
+        let position = self.position_of(&request.topic, request.partition);
         if let Some(position) = position {
             self.unpark(position);
         }
         if let Some(cached) = position.and_then(|position| self.partitions.get_mut(&position)) {
-            cached.request = FetchPartition { position: cached.request.position, ..request };
+            let request = FetchPartition { position: cached.request.position, ..request };
             cached.is_changed = true;
+            if self.window.is_in_flight(cached.response_number) {
+                cached.request.reported = Some(Arc::new(request));
+                return;
+            }
+            cached.request = request;
             // A follower that has cut its log or changed its epoch did not take over the offsets of
             // the last response. Its fetches do not wait until it has them.
             if self.privileged {
@@ -173,8 +196,9 @@ impl FetchSession {
             }
             return;
         }
+        let sent = SentOffsets::NONE;
         let mut cached =
-            Box::new(CachedPartition { request, is_changed: false, sent: SentOffsets::NONE });
+            Box::new(CachedPartition { request, is_changed: false, sent, response_number: 0 });
         if let Some(fetched) = fetched {
             cached.update_response_state(fetched);
         }
@@ -195,8 +219,21 @@ impl FetchSession {
         }
     }
 
-    fn bump_epoch(&mut self) {
-        self.epoch = next_epoch(self.epoch);
+    /// Moves on to the epoch after a request's, if that is its turn.
+    fn admit(&mut self, params: &FetchSessionParams<'_>) -> Result<(), FetchSessionError> {
+        let (id, requested, expected) = (self.id, params.epoch, self.epoch);
+        if self.owner != *params.owner {
+            return Err(FetchSessionError::NotFound { id });
+        }
+        let is_repeated = params.receipt == Receipt::Outstanding;
+        if expected != if is_repeated { next_epoch(requested) } else { requested } {
+            return Err(FetchSessionError::InvalidEpoch { id, requested, expected });
+        }
+        if self.by_topic_id != params.by_topic_id {
+            return Err(FetchSessionError::TopicIdMismatch { id });
+        }
+        self.epoch = next_epoch(requested);
+        Ok(())
     }
 
     fn move_to_back(&mut self, position: u64) {
@@ -317,39 +354,21 @@ impl FetchSessionCache {
         params: FetchSessionParams<'_>,
         now: Instant,
     ) -> Result<FetchContext, FetchSessionError> {
-        let FetchSessionParams {
-            id,
-            epoch,
-            owner,
-            by_topic_id,
-            privileged,
-            parking,
-            parking_limits,
-            partitions,
-            forgotten,
-        } = params;
+        let FetchSessionParams { id, epoch, owner, by_topic_id, privileged, receipt, .. } = params;
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
             self.close(id, owner);
             let kind = match epoch {
                 FINAL_EPOCH => FetchKind::Sessionless,
                 _ => FetchKind::Full(NewSession { owner: owner.clone(), by_topic_id, privileged }),
             };
-            let partitions = deduplicate(partitions, by_topic_id, &self.hasher);
+            let partitions = deduplicate(params.partitions, by_topic_id, &self.hasher);
             return Ok(FetchContext { partitions, parked: None, ticket: SessionTicket(kind) });
         }
         let shared = self.find(id).ok_or(FetchSessionError::NotFound { id })?;
         let mut session = lock(&shared);
-        if session.owner != *owner {
-            return Err(FetchSessionError::NotFound { id });
-        }
-        if session.epoch != epoch {
-            let expected = session.epoch;
-            return Err(FetchSessionError::InvalidEpoch { id, requested: epoch, expected });
-        }
-        if session.by_topic_id != by_topic_id {
-            return Err(FetchSessionError::TopicIdMismatch { id });
-        }
-        session.bump_epoch();
+        session.admit(&params)?;
+        let FetchSessionParams { parking, parking_limits, partitions, forgotten, .. } = params;
+        session.window.take_receipt(receipt, now);
         let size_before = session.size();
         partitions.iter().for_each(|request| session.add(request.clone(), None));
         for (topic, partition) in &forgotten {
@@ -363,8 +382,10 @@ impl FetchSessionCache {
             let ticket = SessionTicket(FetchKind::Sessionless);
             return Ok(FetchContext { partitions, parked: None, ticket });
         }
-        session.last_used = now;
-        session.unpark_due(parking, parking_limits, now);
+        // Parkings end so that the leader hears of the follower, which takes a request.
+        let due_at = (receipt != Receipt::Outstanding).then_some(now);
+        session.last_used = due_at.unwrap_or(session.last_used);
+        session.unpark_due(parking, parking_limits, due_at);
         let (epoch, has_grown) = (session.epoch, session.size() > size_before);
         let parked = ParkedPartitions::of(&shared, &session);
         let partitions: Vec<_> =
@@ -452,6 +473,7 @@ impl FetchSessionCache {
             last_used: now,
             partitions: BTreeMap::new(),
             parking: Parking::default(),
+            window: Window::default(),
             positions: HashMap::with_hasher(self.hasher.clone()),
             next_position: 0,
             forgotten_count: 0,
@@ -467,44 +489,6 @@ impl FetchSessionCache {
 fn is_denied(fetched: &FetchedPartition) -> bool {
     use ReplicaClientError::{TopicAuthorizationFailed, UnknownTopicId};
     matches!(fetched.result, Err(ReplicaError::Client(TopicAuthorizationFailed | UnknownTopicId)))
-}
-
-/// As in Kafka, a repeated partition keeps its first position and its last parameters.
-fn deduplicate(
-    partitions: Vec<FetchPartition>,
-    by_topic_id: bool,
-    hasher: &ahash::RandomState,
-) -> Vec<FetchPartition> {
-    if is_free_of_repeats(&partitions, by_topic_id) {
-        return partitions;
-    }
-    let mut indexes = HashMap::with_capacity_and_hasher(partitions.len(), hasher.clone());
-    let mut unique: Vec<FetchPartition> = Vec::with_capacity(partitions.len());
-    for request in partitions {
-        let index = *indexes
-            .entry(partition_key(&request.topic, request.partition, by_topic_id))
-            .or_insert(unique.len());
-        match unique.get_mut(index) {
-            Some(earlier) => *earlier = FetchPartition { position: earlier.position, ..request },
-            None => unique.push(request),
-        }
-    }
-    unique
-}
-
-/// A quick test that most requests pass, because they list a topic's partitions in ascending runs.
-fn is_free_of_repeats(partitions: &[FetchPartition], by_topic_id: bool) -> bool {
-    let continues = |a: &FetchPartition, b: &FetchPartition| {
-        a.partition < b.partition && a.topic.is_same(&b.topic)
-    };
-    if partitions.is_sorted_by(continues) {
-        return true;
-    }
-    let key = |it: &FetchPartition| partition_key(&it.topic, it.partition, by_topic_id);
-    let runs = partitions.chunk_by(continues).map(|run| key(&run[0])..=key(&run[run.len() - 1]));
-    let mut runs = Vec::from_iter(runs);
-    runs.sort_unstable_by(|a, b| a.start().cmp(b.start()));
-    runs.is_sorted_by(|a, b| a.end() < b.start())
 }
 
 /// Retains the partitions that the response must include.

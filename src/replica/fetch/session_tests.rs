@@ -27,6 +27,7 @@ fn fetch_partition(partition: i32, fetch_offset: Offset) -> FetchPartition {
         reliance: Reliance::NONE,
         log_start_offset: -1,
         high_watermark: Offset::MAX,
+        reported: None,
     }
 }
 
@@ -41,6 +42,7 @@ fn session_params(id: i32, epoch: i32, partitions: &[i32]) -> FetchSessionParams
         privileged: false,
         parking: None,
         parking_limits: None,
+        receipt: Receipt::Absent,
         partitions: partitions.iter().map(|partition| fetch_partition(*partition, 0)).collect(),
         forgotten: Vec::new(),
     }

@@ -63,6 +63,8 @@ pub struct LeaderRecords<'a> {
 /// The work that remains after a follower's append.
 #[derive(Default)]
 pub struct ReplicatedAppend {
+    /// Where the log ends now, unless it had left the position that was fetched.
+    pub position: Option<FetchPosition>,
     pub due_flush: Option<FlushScope>,
     /// The replica was damaged and has caught up, which the controller must be told.
     pub is_repaired: bool,
@@ -176,7 +178,11 @@ impl Partition {
             if result.is_err() {
                 self.take_up_damage(state, wakeups);
             }
-            result.map(|()| ReplicatedAppend { due_flush, is_repaired })
+            result.map(|()| ReplicatedAppend {
+                position: fetch_position(state),
+                due_flush,
+                is_repaired,
+            })
         })
     }
 }

@@ -37,9 +37,17 @@ pub(super) struct Follower {
     pub start_offset: Offset,
     membership: Membership,
     last_fetch: Instant,
-    leader_end_at_last_fetch: Option<Offset>,
+    /// What the follower must have at its next fetch in order to keep up.
+    target: Option<LeaderEnd>,
     /// The latest time at which the leader had nothing that this follower now lacks.
     last_caught_up: Instant,
+}
+
+/// Where the leader's log ended at an earlier fetch.
+#[derive(Clone, Copy)]
+struct LeaderEnd {
+    offset: Offset,
+    time: Instant,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,6 +72,8 @@ struct Proposal {
 pub(super) struct FollowerProgress {
     pub id: BrokerId,
     pub end_offset: Offset,
+    /// The records from `end_offset` to this one are on their way to the follower.
+    pub sent_offset: Offset,
     pub start_offset: Offset,
     /// The follower's broker epoch, if the image allows it to join the ISR.
     pub eligible_epoch: Option<i64>,
@@ -214,7 +224,7 @@ impl Followers {
     pub fn forget_offsets(&mut self) {
         for follower in &mut self.followers {
             follower.end_offset = NO_OFFSET;
-            follower.leader_end_at_last_fetch = None;
+            follower.target = None;
         }
     }
 
@@ -276,7 +286,7 @@ impl Follower {
             start_offset: NO_OFFSET,
             membership: Membership::Outside,
             last_fetch: now,
-            leader_end_at_last_fetch: None,
+            target: None,
             last_caught_up: now,
         }
     }
@@ -288,16 +298,18 @@ impl Follower {
     /// Returns whether the follower has all that the leader had at its previous fetch.
     fn record_fetch(&mut self, progress: &FollowerProgress) -> bool {
         let FollowerProgress { end_offset, leader_end_offset, now, .. } = *progress;
-        let keeps_up = self.leader_end_at_last_fetch.is_some_and(|end| end_offset >= end);
+        let reached = self.target.take_if(|target| end_offset >= target.offset);
         if end_offset >= leader_end_offset {
             self.last_caught_up = now;
-        } else if keeps_up {
-            self.last_caught_up = self.last_caught_up.max(self.last_fetch);
+        } else if let Some(target) = reached {
+            self.last_caught_up = self.last_caught_up.max(target.time);
         }
         self.end_offset = end_offset;
         self.start_offset = progress.start_offset;
         self.last_fetch = now;
-        self.leader_end_at_last_fetch = Some(leader_end_offset);
-        keeps_up
+        // The fetches that cross a target's records on the link cannot have them yet.
+        let under_way = self.target.filter(|target| progress.sent_offset >= target.offset);
+        self.target = under_way.or(Some(LeaderEnd { offset: leader_end_offset, time: now }));
+        reached.is_some()
     }
 }

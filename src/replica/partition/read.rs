@@ -232,18 +232,20 @@ impl Partition {
         })
     }
 
-    /// Takes `ticket` if the reader has nothing to learn here, and returns whether it did.
+    /// Takes `ticket` if the reader has nothing to learn here, and returns whether it did. The records
+    /// from `reported_offset` to that of `params` are on their way to a follower.
     pub(crate) fn park(
         &self,
         params: &PartitionReadParams<'_>,
         sent: SentOffsets,
+        reported_offset: Offset,
         ticket: Ticket,
     ) -> bool {
         // The caller holds its session's lock, and a partition that is in use is hardly idle.
         let Some(state) = try_lock(&self.state) else { return false };
         self.run_locked(state, |state, _| {
             let is_idle = match params.reader {
-                FetchReader::Follower(follower) => is_replicated_to(state, follower.id, params),
+                FetchReader::Follower(follower) => is_sent_to(state, follower.id, params, reported_offset),
                 // No ticket returns when a follower has come far enough to serve the consumer.
                 FetchReader::Consumer { rack_brokers } if has_follower_in(state, rack_brokers) => {
                     false
@@ -267,6 +269,7 @@ impl Partition {
         &self,
         follower: &FollowerFetch,
         params: &PartitionReadParams<'_>,
+        sent_offset: Offset,
     ) -> bool {
         let Some(broker) = &follower.registration else { return false };
         self.with_state(|state, wakeups| {
@@ -285,6 +288,7 @@ impl Partition {
                 is_below_min_isr: state.role().isr().len() < state.role().min_isr(&self.config()),
                 id: broker.id,
                 end_offset: params.fetch_offset,
+                sent_offset,
                 start_offset: params.log_start_offset,
                 eligible_epoch: is_eligible.then_some(broker.epoch),
                 leader_end_offset,
@@ -523,14 +527,15 @@ fn has_follower_in(state: &PartitionState, rack_brokers: &[BrokerId]) -> bool {
     state.is_leader() && rack_brokers.iter().any(|id| state.role().isr().contains(id))
 }
 
-fn is_replicated_to(
+fn is_sent_to(
     state: &mut PartitionState,
     follower: BrokerId,
     params: &PartitionReadParams<'_>,
+    reported_offset: Offset,
 ) -> bool {
     let Ok(log) = state.leader_log_in_epoch(params.current_leader_epoch) else { return false };
-    let offsets = log.start_offset()..log.end_offset();
-    params.fetch_offset == offsets.end
+    let offsets = log.start_offset()..reported_offset;
+    params.fetch_offset == log.end_offset()
         && state.followers().is_some_and(|it| it.is_up_to_date(follower, &offsets))
 }
 

@@ -33,7 +33,7 @@ fn emptied_follower() -> TestNode {
         start_offset: 4,
         reliance: Reliance::NONE,
     };
-    assert!(node.replicas.follower.append(&node.partition(0), position(&node), &records));
+    assert!(node.replicas.follower.append(&node.partition(0), &mut position(&node), &records));
     node
 }
 

@@ -66,19 +66,20 @@ impl ReplicaFollower {
         partition.wait_for_flush().await;
     }
 
-    /// Appends `records`, unless the replica has left `position`. Returns `false` after a failure,
-    /// which has been logged. A full disk counts as a failure, but leaves the directory online.
+    /// Appends `records`, unless the replica has left `position`, and moves that past them. Returns `false`
+    /// after a failure, which has been logged. A full disk counts as a failure, but leaves the directory online.
     pub fn append(
         &self,
         partition: &Arc<Partition>,
-        position: FetchPosition,
+        position: &mut FetchPosition,
         records: &LeaderRecords<'_>,
     ) -> bool {
-        let result = partition.append_replicated(position, records, self.env.clock.wall_ms());
+        let result = partition.append_replicated(*position, records, self.env.clock.wall_ms());
         let Ok(appended) = result.inspect_err(|it| self.log_dirs.handle_copy_error(partition, it))
         else {
             return false;
         };
+        *position = appended.position.unwrap_or(*position);
         self.metrics.replication_bytes_in.inc_by(records.batches.len() as u64);
         if let Some(scope) = appended.due_flush {
             self.log_dirs.schedule_flush(partition, scope);

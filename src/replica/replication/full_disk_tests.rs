@@ -66,7 +66,7 @@ async fn a_follower_with_a_full_disk_takes_over_the_log_start_offset() {
         start_offset: 1,
         reliance: Reliance::NONE,
     };
-    assert!(!node.replicas.follower.append(&node.partition(0), before, &records));
+    assert!(!node.replicas.follower.append(&node.partition(0), &mut { before }, &records));
     let expected = FollowerStep::Fetch {
         position: before,
         start_offset: 1,

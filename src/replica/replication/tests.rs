@@ -237,7 +237,7 @@ pub(super) fn replicate(
         start_offset: 0,
         reliance: Reliance::NONE,
     };
-    node.replicas.follower.append(&node.partition(0), position, &records)
+    node.replicas.follower.append(&node.partition(0), &mut { position }, &records)
 }
 
 pub(super) async fn truncate(node: &TestNode, position: FetchPosition, truncation: Truncation) {
@@ -526,7 +526,7 @@ async fn a_follower_serves_consumers_and_names_the_leader_once_it_has_fallen_beh
                 start_offset: 1,
                 reliance: Reliance::NONE,
             };
-            node.replicas.follower.append(&node.partition(0), position(&node), &records);
+            node.replicas.follower.append(&node.partition(0), &mut position(&node), &records);
             let reader = FetchReader::Consumer { rack_brokers: vec![BrokerId(3)] };
             let params = FetchParams { reader, ..node.fetch_params(&[(0, offset, 1 << 20)]) };
             let outcome = match node.replicas.reader.fetch(params).await.partitions.remove(0).result
@@ -546,7 +546,7 @@ async fn a_damaged_follower_serves_no_consumer_and_names_the_leader() {
     let batches = &[stored(0, 0), stored(1, 0)].concat().into();
     let records =
         LeaderRecords { batches, high_watermark: 2, start_offset: 0, reliance: Reliance::NONE };
-    node.replicas.follower.append(&node.partition(0), position(&node), &records);
+    node.replicas.follower.append(&node.partition(0), &mut position(&node), &records);
     assert!(node.partition(0).give_up_corrupt_records(0));
     node.apply([partition_change(1, 0, UNCHANGED, Some(&[2]))]);
     for offset in [0, 1, 2, 9] {

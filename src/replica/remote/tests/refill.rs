@@ -94,7 +94,7 @@ async fn elected_while_copying(purged_below: Offset) -> TieredNode {
         let reliance = Reliance { until: 9, epoch: Some(LeaderEpoch(0)) };
         let records =
             LeaderRecords { batches: &batch.build(), high_watermark: 9, start_offset: 0, reliance };
-        assert!(follower.append(&partition, position, &records));
+        assert!(follower.append(&partition, &mut { position }, &records));
     }
     partition.with_log_mut(|log| log.set_purged_below(purged_below));
     let mut election = partition_change(1, 0, 1, Some(&[1]));

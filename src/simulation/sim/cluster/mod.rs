@@ -24,6 +24,7 @@ mod control;
 mod coordinator_scenarios;
 mod disk_scenarios;
 mod disks;
+mod distance_scenarios;
 mod election_scenarios;
 mod findings;
 mod growth;

@@ -238,7 +238,7 @@ impl Run<'_> {
         let unit = Duration::from_millis(self.plan.has(Feature::SlowWorld).into());
         self.set_speed(Slowness::Syncs(2 * unit));
         self.set_speed(Slowness::Lookups(40 * unit));
-        self.set_speed(Slowness::RoundTrips(Duration::ZERO));
+        self.set_speed(Slowness::RoundTrips(self.round_trip));
         self.set_speed(Slowness::Links(self.link_delay_max + 15 * unit));
     }
 

@@ -25,6 +25,8 @@ pub struct Run<'a> {
     /// When the last call that met a fault of the store has landed.
     pub store_calm_at: Instant,
     pub link_delay_max: Duration,
+    /// Unless it is zero, the leaders send ahead of their followers' requests.
+    pub round_trip: Duration,
     /// The lines of the log on which the operator has acted.
     pub followed_advice: BTreeSet<String>,
     /// The partitions from which a fault has removed a `partition.metadata`.
@@ -72,6 +74,7 @@ impl<'a> Run<'a> {
             cluster,
             plan,
             link_delay_max: Duration::from_millis(pick(&random, &[0, 1, 1, 5])),
+            round_trip: Duration::from_millis(pick(&random, &[0, 2, 10])),
             random,
             injected: BTreeSet::new(),
             store_calm_at: Instant::default(),
