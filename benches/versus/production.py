@@ -50,6 +50,7 @@ class Fleet:
 CROWD = Fleet(2000, partitions=100, producers=200, consumers=10)
 NARROW = Fleet(200, partitions=3)
 WIDE = replace(NARROW, partitions=3000)
+STEADY = Fleet(20_000, partitions=100, producers=4)
 SMALL = Fleet(500, size=100)
 BULK = Fleet(10_000, partitions=12, consumers=0, size=10_000, linger_ms=5)
 SUSTAINED = replace(BULK, rate=2500, consumers=1, from_end=True, p99_max=f"{SUSTAINED_P99_MS}ms")
@@ -106,9 +107,33 @@ def measure_fleet(name: str, fleet: Fleet, broker: Any, scale: float, run_id: st
         yield from figures_of(name, fleet, broker, topic, SECONDS * scale)
 
 
-def measure_beside_bulk(name: str, broker: Any, scale: float, run_id: str) -> Iterator[Figure]:
+def measure_flushed(name: str, broker: Any, scale: float, run_id: str) -> Iterator[Figure]:
+    with topic_of(broker, f"flushed-{run_id}", STEADY.partitions, flush_messages="1") as topic:
+        yield from figures_of(name, STEADY, broker, topic, SECONDS * scale)
+
+
+def bulk_for(broker: Any) -> Fleet:
     """All nodes write to one disk, so they share the rate and the partitions."""
-    bulk = replace(BULK, rate=BULK.rate // len(broker.nodes), partitions=BULK.partitions // len(broker.nodes))
+    return replace(BULK, rate=BULK.rate // len(broker.nodes), partitions=BULK.partitions // len(broker.nodes))
+
+
+def measure_beside_new_bulk(name: str, broker: Any, scale: float, run_id: str) -> Iterator[Figure]:
+    """The small records are timed from before the first large one."""
+    bulk, seconds = bulk_for(broker), 3 * SECONDS * scale
+    with (
+        topic_of(broker, f"bulk-{run_id}", bulk.partitions, **ROLLING_TOPIC) as bulk_topic,
+        topic_of(broker, f"small-{run_id}", SMALL.partitions) as small_topic,
+        running(SMALL, broker, small_topic, seconds) as process,
+    ):
+        meter = loads.Meter(broker)
+        with running(bulk, broker, bulk_topic, seconds):
+            result = complete_result_of(process)
+            yield Figure(name, "cores", meter.broker_cpu_s() / result["seconds"], others=meter.others())
+    yield from (Figure(f"{name}, {percentile}", "ms", result[percentile]) for percentile in PERCENTILES)
+
+
+def measure_beside_bulk(name: str, broker: Any, scale: float, run_id: str) -> Iterator[Figure]:
+    bulk = bulk_for(broker)
     segment_s = int(ROLLING_TOPIC["segment_bytes"]) * bulk.partitions / (bulk.rate * bulk.size)
     # In this time each partition rolls and deletes at least one segment.
     seconds = 2.5 * segment_s * scale
@@ -182,10 +207,13 @@ def rows_on(stage: str, suffix: str, prefix: str) -> dict[str, Row]:
     rows = {
         "crowd": row("200 producers and 10 consumers", measure_fleet, CROWD),
         "crowd-lz4": row("200 producers and 10 consumers, lz4", measure_fleet, replace(CROWD, lz4=True)),
+        "steady": row("20 000 records a second over 100 partitions", measure_fleet, STEADY),
+        "steady-flush": row("the same with flush.messages=1", measure_flushed),
         "narrow": row("a consumer of 3 partitions", measure_fleet, NARROW),
         "wide": row("a consumer of 3 000 partitions", measure_fleet, WIDE),
         "wide-sessionless": row("a consumer of 3 000 partitions, no session", measure_fleet, replace(WIDE, rate=50, sessions=False)),
         "busy-disk": replace(row("small records on a busy disk", measure_beside_bulk), warm_up_scale=0.3),
+        "busy-disk-new": replace(row("small records beside a new busy topic", measure_beside_new_bulk), warm_up_scale=0.3),
         "cold-disk": replace(row("small records on a busy disk with cold reads", measure_beside_cold), warm_up_scale=0.3),
         "sustained": replace(sustained, runs_max=1, warm_up_scale=None),
     }

@@ -20,6 +20,7 @@ import cluster
 import cold
 import commit
 import counts
+import distance
 import groups
 import growth
 import lifecycle
@@ -49,6 +50,7 @@ ROW_SETS = {
     "transactions": transactions.ROWS,
     "lifecycle": lifecycle.ROWS,
     "replication": replication.ROWS,
+    "distance": distance.ROWS,
     "cluster": cluster.ROWS,
     "features": {**scripts.ROWS, **spring.ROWS},
     "growth": growth.ROWS,
