@@ -92,6 +92,10 @@ impl PeerConnection {
         }
     }
 
+    pub fn has_open_request(&self) -> bool {
+        self.open_count > 0
+    }
+
     pub fn is_within_frame(&self) -> bool {
         !self.inbound.is_empty()
     }
@@ -125,10 +129,6 @@ impl PeerConnection {
     ) -> Result<(), PeerError> {
         self.wanted_count = match succession {
             Succession::Replaces => 1,
-            // The connection that had the earlier responses is gone.
-            Succession::Continues if self.open_count == 0 => {
-                return Err(PeerError::Disconnected(io::ErrorKind::NotConnected.into()));
-            }
             Succession::Continues => self.wanted_count.min(self.open_count) + 1,
         };
         self.correlation_id = self.correlation_id.wrapping_add(1);

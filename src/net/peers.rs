@@ -118,7 +118,8 @@ impl PeerPool {
     }
 
     /// Like [`Self::call`], in a pool with one caller. Returns the first response, or none if
-    /// `interruption` comes before it. A poll that continues others gets all that have arrived.
+    /// `interruption` comes before it. A poll that continues others gets all that have arrived, or
+    /// none if their connection has ended.
     ///
     /// # Errors
     /// The same as [`Self::call`].
@@ -131,8 +132,16 @@ impl PeerPool {
         let destination = self.destination(address);
         let explain = |error| self.connector.explain(address, error);
         let mut deadline = self.clock.deadline_in(silence_max);
-        let mut connection =
-            self.within(deadline, self.take_connection(address, &destination, deadline)).await?;
+        let connection = match succession {
+            Succession::Replaces => {
+                let taking = self.take_connection(address, &destination, deadline);
+                Some(self.within(deadline, taking).await?)
+            }
+            Succession::Continues => {
+                destination.take_idle(&self.clock).filter(PeerConnection::has_open_request)
+            }
+        };
+        let Some(mut connection) = connection else { return Ok(Vec::new()) };
         self.within(deadline, connection.send(request, version, self.client_id, succession))
             .await
             .map_err(explain)?;

@@ -77,7 +77,8 @@ enum Exchange {
     Responses(Vec<FetchResponse>),
     /// The connection failed, or the leader rejected the whole request.
     Failed(String),
-    /// A partition was added or has a new leader epoch, which cannot wait for the response.
+    /// A partition was added or has a new leader epoch, which cannot wait for the response. Or the
+    /// connection has ended while responses may have been on their way.
     Interrupted,
 }
 

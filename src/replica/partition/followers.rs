@@ -307,9 +307,39 @@ impl Follower {
         self.end_offset = end_offset;
         self.start_offset = progress.start_offset;
         self.last_fetch = now;
-        // The fetches that cross a target's records on the link cannot have them yet.
-        let under_way = self.target.filter(|target| progress.sent_offset >= target.offset);
+        // A fetch that crosses records on the link is not yet the answer to them.
+        let under_way = self.target.filter(|_| progress.sent_offset > end_offset);
         self.target = under_way.or(Some(LeaderEnd { offset: leader_end_offset, time: now }));
         reached.is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each second, the leader gains ten records and the follower reports as many, but fifty fewer.
+    fn last_caught_up_s(records_in_flight: Offset) -> u64 {
+        let time = |second: i64| Instant(Duration::from_secs(second as u64));
+        let mut follower = Follower::new(BrokerId(2), time(0));
+        for second in 0..=20 {
+            follower.record_fetch(&FollowerProgress {
+                id: follower.id,
+                end_offset: 10 * second,
+                sent_offset: 10 * second + records_in_flight,
+                start_offset: 0,
+                eligible_epoch: None,
+                leader_end_offset: 10 * second + 50,
+                isr_entry_offset: 0,
+                is_below_min_isr: false,
+                now: time(second),
+            });
+        }
+        follower.last_caught_up.0.as_secs()
+    }
+
+    #[test]
+    fn a_follower_with_records_on_their_way_lags_by_the_time_that_they_take() {
+        assert_eq!([0, 20, 50].map(last_caught_up_s), [0, 15, 15]);
     }
 }

@@ -6,10 +6,11 @@ use crate::formats::producer_snapshot;
 use crate::testing::*;
 use crate::writing::log::Log;
 use crate::{Cut, CutCause, LogConfig, LogDir};
-use ottla_base::common::{Offset, VerificationGuard};
+use ottla_base::common::{LeaderEpoch, Offset, VerificationGuard};
 
 const MARK: &str = "/data/orders-0/.ottla_recovery_mark";
 const INDEX: &str = "/data/orders-0/00000000000000000000.index";
+const EPOCHS: &str = "/data/orders-0/leader-epoch-checkpoint";
 const MARKED_END: Offset = 1500;
 
 /// Producer 1 writes plain batches, and producer 2 transactions of which every other is aborted.
@@ -67,8 +68,8 @@ fn the_scan_begins_at_the_mark_however_much_was_written_after_it() {
         let (disk, dir, mut log) = marked_log();
         write(&mut log, 500..end);
         drop((dir, log));
-        assert_eq!(recover(&disk).0, MARKED_END);
-        assert_recovers_from(&disk, MARKED_END);
+        assert_eq!(recover(&disk).0, MARKED_END - 1);
+        assert_recovers_from(&disk, MARKED_END - 1);
     }
 }
 
@@ -100,6 +101,20 @@ fn a_mark_is_ignored_if_it_or_an_index_has_changed() {
         disk.files.write(Path::new(path), &content).unwrap();
         assert_recovers_from(&disk, 0);
     }
+}
+
+#[test]
+fn the_marked_batch_keeps_its_epoch_if_the_checkpoint_lacks_it() {
+    let (disk, dir, mut log) = marked_log();
+    write(&mut log, 500..700);
+    let (offset, epochs) = (log.end_offset(), disk.files.read(Path::new(EPOCHS)).unwrap());
+    let (first, epoch) = (batch(&[(NOW, "first")]), LeaderEpoch(EPOCH.0 + 1));
+    log.append(&first, VerificationGuard::NotRequired, epoch, NOW, None).unwrap();
+    log.flush().unwrap();
+    checkpoint(&dir, &mut log);
+    drop((dir, log));
+    disk.files.write(Path::new(EPOCHS), &epochs).unwrap();
+    assert_recovers_from(&disk, offset);
 }
 
 #[test]

@@ -82,9 +82,9 @@ impl LogLoader {
         }
         let file = self.segment_files(first);
         let is_marked = has_epochs && self.skip_to_recovery_mark(log, &file)?;
-        log.verified_from = if is_marked { log.end_offset } else { first };
-        log.epochs.truncate_from_end(log.verified_from);
         if !is_marked {
+            log.verified_from = first;
+            log.epochs.truncate_from_end(first);
             rebuild_producers(log, &self.partition_dir, &snapshots, self.now_ms)?;
         }
         for (index, base_offset) in base_offsets.iter().enumerate() {

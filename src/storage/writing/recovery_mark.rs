@@ -50,9 +50,9 @@ impl Log {
 
     /// Call this before the log's recovery point is checkpointed. A failure only makes a recovery slower.
     pub fn store_recovery_mark(&mut self) {
-        let recovery_point = self.recovery_point();
+        let durable_until = self.durable_until();
         let unstored = &mut self.active.unstored_mark;
-        let Some(mark) = unstored.take_if(|it| it.last_batch.base_offset <= recovery_point) else {
+        let Some(mark) = unstored.take_if(|it| it.last_batch.base_offset < durable_until) else {
             return;
         };
         let (files, path) = (&self.dir.files, self.location.file_path(RECOVERY_MARK));
@@ -98,6 +98,10 @@ impl LogLoader {
         log.active.max_timestamp = mark.max_timestamp;
         log.active.marked_position = position;
         log.end_offset = header.next_offset();
+        // The last batch counts as scanned, since it need not have been flushed.
+        log.verified_from = header.base_offset;
+        log.epochs.truncate_from_end(header.base_offset);
+        log.epochs.assign(header.leader_epoch, header.base_offset);
         // A recovery point can lie inside a batch, where no high watermark may stop.
         if log.durable_until() > header.base_offset {
             log.durability.note_synced_records(log.end_offset);
