@@ -10,7 +10,9 @@ use super::super::topology::NodeId;
 use super::batch::Batch;
 use super::history::Outcome;
 use super::partition::PartitionModel;
+use super::replica::ReplicaModel;
 use ottla_base::common::Offset;
+use ottla_storage::Log;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cause {
@@ -126,10 +128,18 @@ impl PartitionModel {
         self.granted_loss = Some(self.granted_loss.map_or(loss, |it| it.join(loss)));
     }
 
-    /// An unclean election may lose what any of the `candidates` lacks.
+    /// An unclean election may lose what any of the `candidates` lacks. An incomplete one gives way to a
+    /// backup that ends before its purges.
     pub fn excuse_election(&mut self, candidates: &[NodeId]) {
         let ids = self.registration.replicas.iter().filter(|id| candidates.contains(&id.0));
-        let ends = ids.map(|id| self.replicas.get(&id.0).map_or(0, |it| it.held_end));
+        let bucket_end = self.backed_up_end();
+        let gives_way = |replica: &ReplicaModel| {
+            let partition = replica.view.as_ref().and_then(|it| it.partition.upgrade());
+            let is_outranked = |log: &Log| log.is_incomplete() && log.purged_below() > bucket_end;
+            bucket_end > 0 && partition.and_then(|it| it.peek_log(is_outranked)) == Some(true)
+        };
+        let kept_end = |it: &ReplicaModel| if gives_way(it) { bucket_end } else { it.held_end };
+        let ends = ids.map(|id| self.replicas.get(&id.0).map_or(0, kept_end));
         if let Some(from) = ends.min() {
             self.excuse_loss(Loss { cause: Cause::UncleanElection, from });
         }
@@ -148,6 +158,10 @@ impl PartitionModel {
     /// Whether faults may have left some records on no replica.
     pub fn is_damaged_everywhere(&self) -> bool {
         self.loss_by_damage().is_some()
+    }
+
+    pub fn has_been_damaged(&self) -> bool {
+        !self.damaged_offsets.is_empty()
     }
 
     pub fn damages(&self) -> impl Iterator<Item = (NodeId, &Damage)> {

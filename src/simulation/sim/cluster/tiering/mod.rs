@@ -110,6 +110,12 @@ fn find_backlog(cluster: &SimCluster, key: PartitionKey) -> Option<String> {
         let config = replica.config();
         let snapshot = replica.snapshot()?;
         let slack = |limit: i64| (limit as u64).saturating_add(config.segment_size_bytes() as u64);
+        // An eviction cannot end at a segment whose producer snapshot was removed.
+        let spared_bytes = match cluster.observer().records[key].has_been_damaged() {
+            true => config.segment_size_bytes() as u64,
+            false => 0,
+        };
+        let local_bytes_max = slack(config.local_retention_bytes).saturating_add(spared_bytes);
         let task = if !config.bucket_mode().has_copy() {
             (!manifest.is_empty()).then_some("deletions")?
         } else if manifest.end_offset.max(snapshot.start_offset) != snapshot.end_offset {
@@ -121,7 +127,7 @@ fn find_backlog(cluster: &SimCluster, key: PartitionKey) -> Option<String> {
         {
             "deletions"
         } else if config.bucket_mode().is_tiered()
-            && replica.peek_log(Log::size_bytes)? > slack(config.local_retention_bytes)
+            && replica.peek_log(Log::size_bytes)? > local_bytes_max
         {
             "evictions"
         } else {
