@@ -23,6 +23,9 @@ const SHORT_LINK_MEMORY: Duration = Duration::from_secs(1);
 /// Once so many responses are in flight, as many more are spread over a round trip.
 const UNPACED_RESPONSES: usize = 16;
 const RESPONSES_MAX: usize = 4 * UNPACED_RESPONSES;
+/// A follower that has not reported a response for this long, and for four round trips, gets no more. Its fetch ends,
+/// as it does over a short link, and so the leader notices that it is no longer reached.
+const REPORT_PATIENCE: Duration = Duration::from_millis(400);
 /// The number of a response after which the leader waits until the follower has applied all.
 pub const LAST_RESPONSE: i64 = 0;
 
@@ -86,14 +89,17 @@ impl Window {
     }
 
     fn turn(&self, window_bytes: i32, now: Instant) -> Turn {
-        let Some(latest) = self.in_flight.back() else {
+        let (Some(oldest), Some(latest)) = (self.in_flight.front(), self.in_flight.back()) else {
             return Turn::Now { bytes_max: window_bytes };
         };
         let sent_bytes: usize = self.in_flight.iter().map(|it| it.size_bytes).sum();
         let bytes_max = window_bytes.saturating_sub_unsigned(sent_bytes as u32);
         let paced_at = latest.sent_at + self.round_trip / UNPACED_RESPONSES as u32;
+        let is_overdue = now - oldest.sent_at > REPORT_PATIENCE.max(4 * self.round_trip);
         match self.in_flight.len() {
-            _ if latest.number == LAST_RESPONSE || bytes_max <= 0 => Turn::AfterRequest,
+            _ if latest.number == LAST_RESPONSE || bytes_max <= 0 || is_overdue => {
+                Turn::AfterRequest
+            }
             RESPONSES_MAX.. => Turn::AfterRequest,
             UNPACED_RESPONSES.. if now < paced_at => Turn::At(paced_at),
             _ => Turn::Now { bytes_max },

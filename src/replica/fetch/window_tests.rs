@@ -165,6 +165,16 @@ async fn many_small_responses_are_spread_over_the_round_trip_and_end_without_a_r
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_follower_that_reports_nothing_gets_no_more_until_it_does() {
+    let mut link = Link::open(LONG).await;
+    assert_eq!(link.report(LAST_RESPONSE, 0).await, Ok((1, vec![])));
+    link.node.env.clock.sleep(REPORT_PATIENCE + LONG).await;
+    link.write(1).await;
+    assert_eq!(link.go_on().await, Err(Turn::AfterRequest));
+    assert_eq!(link.report(1, 0).await, Ok((2, vec![0])));
+}
+
+#[tokio::test(start_paused = true)]
 async fn after_an_error_nothing_is_sent_until_the_follower_has_applied_all() {
     let mut link = Link::open(LONG).await;
     link.write(1).await;

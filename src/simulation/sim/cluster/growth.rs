@@ -25,7 +25,7 @@ const WRITTEN_TOPIC_STRIDE: usize = 100;
 /// Chance decides which changes share a message, so a count may exceed its proportion by this factor.
 const TOLERANCE: f64 = 1.5;
 /// What a follower and one of its leaders exchange each second while nothing changes.
-const IDLE_PAIR_TRAFFIC: Traffic = Traffic { messages: 4, bytes: 200 };
+const IDLE_PAIR_TRAFFIC: Traffic = Traffic { messages: 4, bytes: 250 };
 /// The most traffic that one change causes at the brokers' ports, in a cluster of any size.
 const CHANGE_TRAFFIC_MAX: Traffic = Traffic { messages: 16, bytes: 3_000 };
 /// The most bytes for each partition of a new fetch session.
