@@ -42,6 +42,8 @@ async fn with_dirty_logs(node: TestNode) -> TestNode {
 fn flush(node: &TestNode) {
     for partition in node.replicas.topics.local_partitions() {
         partition.with_log_mut(|log| log.flush().unwrap());
+        // Its write would take the fault that a test has meant for a checkpoint.
+        partition.with_log_mut(ottla_storage::Log::store_recovery_mark);
     }
 }
 
