@@ -5,13 +5,14 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::moves::MoveProgress;
-use super::tests::{topic_record, values};
+use super::tests::{commit_assignments, topic_record, values};
 use crate::testing::*;
 use crate::{FollowerStep, PendingTruncation, Reliance, Truncation};
 use ottla_base::common::TopicPartition;
 use ottla_base::env::Files;
 use ottla_metadata::{LOST_DIRECTORY_ID, PartitionRegistration};
 use ottla_protocol::records::metadata::{MetadataRecord, PartitionRecord};
+use ottla_storage::{Cut, CutCause};
 
 fn partition_with(replicas: &[i32], change: impl FnOnce(&mut PartitionRecord)) -> MetadataRecord {
     let MetadataRecord::Partition(mut record) = partition_record(1, 0, 1, replicas) else {
@@ -176,4 +177,24 @@ async fn the_records_that_are_not_back_outlive_their_replica() {
     node.run_housekeeping_every(Duration::from_secs(1));
     node.env.clock.sleep(Duration::from_secs(120)).await;
     assert!(node.env.files.try_exists("/data/__ottla_cut_records/t-0".as_ref()).unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sole_replica_moves_only_when_the_records_that_it_has_cut_are_back() {
+    let mut node = TestNode::with_dirs(Files::Sim(Default::default()), &["/a", "/b"]);
+    node.create_topic("t", 1, 1, &[]);
+    node.append(batch(&["a"])).await;
+    let partition = node.partition(0);
+    let cut = Cut::End { offset: 0, cause: CutCause::Refetch };
+    partition.with_log_mut(|log| log.cut(&cut, NOW_MS).unwrap());
+    assert!(partition.awaits_own_records());
+    node.replicas.lifecycle.move_replica(&TopicPartition::new("t", 0), "/b").unwrap();
+    for expected_dir in [0, 1] {
+        for _ in 0..2 {
+            while node.replicas.mover.advance_move(&partition) == MoveProgress::Copying {}
+            commit_assignments(&mut node);
+        }
+        assert_eq!(partition.dir_index(), expected_dir);
+        node.append(batch(&["a"])).await;
+    }
 }

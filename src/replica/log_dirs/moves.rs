@@ -62,7 +62,7 @@ pub(super) enum MoveProgress {
     Copying,
     /// The future log has caught up, but the image does not name its directory yet.
     AwaitingAssignment,
-    /// The target directory cannot write its checkpoints for now, or the last step has not ended.
+    /// The target cannot write its checkpoints for now, the last step has not ended, or a download has not.
     Postponed,
     /// The move has completed or was abandoned, or there was none.
     Finished,
@@ -325,6 +325,10 @@ impl ReplicaMover {
             self.throttle(chunk.batches.len());
             partition.append_to_future(&chunk, now_ms)?;
             return Ok(MoveProgress::Copying);
+        }
+        // The download may need the records that it has cut, and they do not move.
+        if partition.awaits_own_records() {
+            return Ok(MoveProgress::Postponed);
         }
         let Some(placement) = partition.flush_caught_up_future(&chunk, &self.env.files)? else {
             return Ok(MoveProgress::Finished);
