@@ -41,6 +41,19 @@ fn damage_that_a_startup_finds_with_no_byte_free_is_known_to_the_next() {
 }
 
 #[test]
+fn a_full_disk_that_refuses_a_new_line_leaves_the_others_intact() {
+    let disk = TestDisk::new(small_config());
+    let dir = disk.open().unwrap();
+    let mut log = disk.create(&dir);
+    fill(&mut log, 20);
+    log.flush().unwrap();
+    disk.sim.set_full(true);
+    assert!(log.allow_gaps(Reliance::assumed(14)).is_err());
+    let file = disk.files.read(&disk.path.join("orders-0/partition.metadata")).unwrap();
+    assert!(!crate::has_corrupt_state(&String::from_utf8_lossy(&file)));
+}
+
+#[test]
 fn a_log_that_has_vanished_stays_damaged() {
     let (disk, dir, log) = cleaned_log();
     disk.shut_down(dir, log);

@@ -18,13 +18,11 @@ pub(crate) struct StateFile {
     topic_id: TopicId,
     state: LogState,
     is_stored: bool,
-    /// The file may be longer than its next content.
-    has_shrunk: bool,
 }
 
 impl StateFile {
     pub fn new(topic_id: TopicId, state: LogState) -> Self {
-        Self { topic_id, state, is_stored: true, has_shrunk: false }
+        Self { topic_id, state, is_stored: true }
     }
 
     #[inline]
@@ -40,7 +38,6 @@ impl StateFile {
         let before = self.state;
         change(&mut self.state);
         self.is_stored &= self.state == before;
-        self.has_shrunk |= before.history.is_some() && self.state.history.is_none();
     }
 }
 
@@ -248,8 +245,14 @@ impl Log {
         let open = || self.dir.files.open(&path, OpenMode::Create);
         let file = self.dir.fd_cache.open_with_eviction(open).context("open", &path)?;
         let content = self.state_file.encode();
-        file.write_all_at(&[content.as_bytes()], 0).context("write", &path)?;
-        if self.state_file.has_shrunk {
+        let stored_bytes = file.size_bytes().context("stat", &path)?;
+        // Only a write that needs no space is done wholly or not at all, so new lines get their own.
+        let (replaced, added) =
+            content.as_bytes().split_at(content.len().min(stored_bytes as usize));
+        file.write_all_at(&[replaced], 0).context("write", &path)?;
+        if !added.is_empty() {
+            file.write_all_at(&[added], stored_bytes).context("write", &path)?;
+        } else if stored_bytes > content.len() as u64 {
             file.set_len(content.len() as u64).context("truncate", &path)?;
         }
         file.sync_data().context("sync", &path)?;
