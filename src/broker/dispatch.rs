@@ -257,7 +257,10 @@ impl Service for Dispatcher {
             // Produce is the hottest request, so it avoids the allocation in `route`.
             None if header.key == ApiKey::Produce => self.serve_produce(incoming).await,
             // Boxed here and not in `route`, so that the crate `hot` compiles it.
-            None if header.key == ApiKey::Fetch => Box::pin(self.serve_fetch(incoming)).await,
+            None if header.key == ApiKey::Fetch => {
+                // With the memory at hand, the future is built there instead of being copied.
+                Box::into_pin(Box::write(Box::new_uninit(), self.serve_fetch(incoming))).await
+            }
             sample => self.route(incoming, sample).await,
         }
     }
