@@ -6,7 +6,8 @@ use bytes::{Buf, BufMut};
 
 use super::txn_index::{self, AbortedTxn};
 use crate::segments::segment::MaxTimestamp;
-use ottla_base::common::{LeaderEpoch, Offset};
+use crate::writing::producer_state::{BatchMetadata, ProducerEntry};
+use ottla_base::common::{LeaderEpoch, NO_OFFSET, Offset, ProducerEpoch, ProducerId};
 use ottla_protocol::batch::BatchHeader;
 
 const VERSION: u8 = 0;
@@ -20,7 +21,8 @@ pub(crate) struct RecoveryMark {
     pub offset_index: IndexMark,
     pub time_index: IndexMark,
     pub aborted_txns: Vec<AbortedTxn>,
-    pub producer_snapshot: Vec<u8>,
+    /// Unlike a snapshot, these have every batch that a producer may retry.
+    pub producers: Vec<(ProducerId, ProducerEntry)>,
 }
 
 /// A log that has this very batch has the same ones before it too.
@@ -66,7 +68,7 @@ impl RecoveryMark {
         let mut aborted_txns = Vec::new();
         self.aborted_txns.iter().for_each(|txn| txn.encode(&mut aborted_txns));
         put_sized(&mut out, &aborted_txns);
-        put_sized(&mut out, &self.producer_snapshot);
+        put_list(&mut out, &self.producers, put_producer);
         out.put_u32(crc32c::crc32c(&out));
         out
     }
@@ -92,7 +94,7 @@ impl RecoveryMark {
             offset_index: get_index(bytes)?,
             time_index: get_index(bytes)?,
             aborted_txns: txn_index::decode(get_sized(bytes)?)?,
-            producer_snapshot: get_sized(bytes)?.to_vec(),
+            producers: get_list(bytes, get_producer)?,
         })
     }
 }
@@ -112,5 +114,56 @@ fn get_index(bytes: &mut &[u8]) -> Option<IndexMark> {
         written_bytes: bytes.try_get_u32().ok()?,
         written_crc: bytes.try_get_u32().ok()?,
         unwritten: get_sized(bytes)?.to_vec(),
+    })
+}
+
+fn put_list<T>(out: &mut Vec<u8>, items: &[T], put: fn(&mut Vec<u8>, &T)) {
+    out.put_u32(items.len() as u32);
+    items.iter().for_each(|item| put(out, item));
+}
+
+fn get_list<T>(bytes: &mut &[u8], get: fn(&mut &[u8]) -> Option<T>) -> Option<Vec<T>> {
+    (0..bytes.try_get_u32().ok()?).map(|_| get(bytes)).collect()
+}
+
+fn put_producer(out: &mut Vec<u8>, entry: &(ProducerId, ProducerEntry)) {
+    let (id, producer) = entry;
+    out.put_i64(id.0);
+    out.put_i16(producer.epoch.0);
+    put_list(out, producer.batches(), put_batch);
+    put_list(out, &producer.inherited, put_batch);
+    out.put_i32(producer.leader_epoch.0);
+    out.put_i32(producer.coordinator_epoch);
+    out.put_i64(producer.marker_offset);
+    out.put_i64(producer.last_timestamp);
+    out.put_i64(producer.txn_first_offset.unwrap_or(NO_OFFSET));
+}
+
+fn get_producer(bytes: &mut &[u8]) -> Option<(ProducerId, ProducerEntry)> {
+    let id = ProducerId(bytes.try_get_i64().ok()?);
+    let mut producer = ProducerEntry::new(ProducerEpoch(bytes.try_get_i16().ok()?));
+    get_list(bytes, get_batch)?.into_iter().for_each(|batch| producer.add_batch(batch));
+    producer.inherited = get_list(bytes, get_batch)?.into();
+    producer.leader_epoch = LeaderEpoch(bytes.try_get_i32().ok()?);
+    producer.coordinator_epoch = bytes.try_get_i32().ok()?;
+    producer.marker_offset = bytes.try_get_i64().ok()?;
+    producer.last_timestamp = bytes.try_get_i64().ok()?;
+    producer.txn_first_offset = Some(bytes.try_get_i64().ok()?).filter(|offset| *offset >= 0);
+    Some((id, producer))
+}
+
+fn put_batch(out: &mut Vec<u8>, batch: &BatchMetadata) {
+    out.put_i32(batch.last_sequence);
+    out.put_i64(batch.last_offset);
+    out.put_i32(batch.offset_delta);
+    out.put_i64(batch.timestamp);
+}
+
+fn get_batch(bytes: &mut &[u8]) -> Option<BatchMetadata> {
+    Some(BatchMetadata {
+        last_sequence: bytes.try_get_i32().ok()?,
+        last_offset: bytes.try_get_i64().ok()?,
+        offset_delta: bytes.try_get_i32().ok()?,
+        timestamp: bytes.try_get_i64().ok()?,
     })
 }

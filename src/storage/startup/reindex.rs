@@ -93,10 +93,7 @@ pub(crate) fn find_producers_at_base(
     file: &SegmentFiles,
 ) -> Result<Option<ProducerTable>, DiskError> {
     let entries = file.read_snapshot()?.and_then(|bytes| producer_snapshot::decode(&bytes));
-    let Some(entries) = entries else { return Ok(None) };
-    let mut producers = ProducerTable::new(file.base_offset);
-    entries.into_iter().for_each(|(id, producer)| producers.restore(id, producer));
-    Ok(Some(producers))
+    Ok(entries.map(|it| ProducerTable::restored(file.base_offset, it)))
 }
 
 /// Like [`find_producers_at_base`], but a missing or corrupt snapshot counts as empty.

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use crate::formats::producer_snapshot;
 use crate::testing::*;
 use crate::writing::log::Log;
 use crate::{Cut, CutCause, LogConfig, LogDir};
-use ottla_base::common::{LeaderEpoch, Offset, VerificationGuard};
+use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, VerificationGuard};
+use ottla_protocol::batch::{BatchBuilder, BatchProducer};
 
 const MARK: &str = "/data/orders-0/.ottla_recovery_mark";
 const INDEX: &str = "/data/orders-0/00000000000000000000.index";
@@ -51,7 +51,7 @@ fn recover(disk: &TestDisk) -> (Offset, String) {
     let active = log.active();
     let indexes = (active.offset_index.entries(), active.time_index.entries());
     let segment = (active.size_bytes, active.unindexed_bytes, active.max_timestamp);
-    let producers = producer_snapshot::encode(log.producers().iter());
+    let producers = Vec::from_iter(log.producers().iter());
     let end = (log.end_offset(), log.last_epoch(), log.durable_until());
     (log.verified_from(), format!("{:?}", (end, segment, indexes, &active.aborted_txns, producers)))
 }
@@ -60,6 +60,38 @@ fn assert_recovers_from(disk: &TestDisk, offset: Offset) {
     let (scanned_from, state) = recover(disk);
     disk.files.remove_file(Path::new(MARK)).unwrap();
     assert_eq!((scanned_from, recover(disk)), (offset, (0, state)));
+}
+
+#[test]
+fn a_producer_can_retry_all_its_batches_however_long_before_the_mark_they_are() {
+    let (disk, dir, mut log) = marked_log();
+    let batches = [0, 1, 2, 3, 4].map(|sequence| producer_batch(3, 0, sequence, 1, false));
+    batches.iter().for_each(|it| assert!(append(&mut log, it).is_ok()));
+    write(&mut log, 500..1000);
+    log.flush().unwrap();
+    checkpoint(&dir, &mut log);
+    let end_offset = log.end_offset();
+    drop((dir, log));
+    disk.sim.kill();
+    let (_dir, mut log) = disk.reopen(None);
+    batches.iter().for_each(|it| assert!(append(&mut log, it).is_ok()));
+    assert_eq!((log.verified_from(), log.end_offset()), (end_offset - 1, end_offset));
+}
+
+#[test]
+fn a_producer_of_old_records_is_known_after_a_recovery_from_a_mark() {
+    let (disk, dir, mut log) = marked_log();
+    let (id, epoch) = (ProducerId(3), ProducerEpoch(0));
+    let producer = BatchProducer { id, epoch, base_sequence: 0, transactional: false };
+    let mut old = BatchBuilder::new(0).producer(producer);
+    old.push(NOW - 3 * 86_400_000, None, Some(b"backfill"), &[]);
+    append(&mut log, &old.build_checked()).unwrap();
+    write(&mut log, 500..1000);
+    log.flush().unwrap();
+    checkpoint(&dir, &mut log);
+    let end_offset = log.end_offset();
+    drop((dir, log));
+    assert_recovers_from(&disk, end_offset - 1);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::log::Log;
-use super::producer_state::{BATCHES_RETAINED, ProducerEntry, ProducerTable};
+use super::producer_state::{BATCHES_RETAINED, ProducerTable};
 use crate::error::{DiskError, IoContext};
 use crate::formats::file_names::{FileKind, segment_file_name};
 use crate::formats::producer_snapshot;
@@ -12,7 +12,7 @@ use crate::optional_files::read_entry;
 use crate::segments::batch_reader::{HeaderReader, for_each_header};
 use crate::segments::segment_files::SegmentFiles;
 use crate::startup::reindex::replay_batch;
-use ottla_base::common::{NO_OFFSET, Offset, ProducerId};
+use ottla_base::common::{NO_OFFSET, Offset};
 use ottla_base::env::Dir;
 
 /// How many offset index entries before a snapshot are searched for recent batches. They span at
@@ -40,7 +40,9 @@ pub(super) fn rebuild_producers(
             if is_open && *offset < log.purged_below() {
                 continue;
             }
-            restore_producers(log, *offset, producers, now_ms)?;
+            log.producers = ProducerTable::restored(*offset, producers);
+            log.expire_producers(now_ms);
+            restore_recent_batches(log, *offset)?;
             break;
         }
         let path = dir.path().join(name);
@@ -56,19 +58,6 @@ pub(super) fn rebuild_producers(
     }
     log.producers.end_offset = log.end_offset;
     Ok(())
-}
-
-/// Gives the log the `producers` of a snapshot at `offset`.
-pub(super) fn restore_producers(
-    log: &mut Log,
-    offset: Offset,
-    producers: Vec<(ProducerId, ProducerEntry)>,
-    now_ms: i64,
-) -> Result<(), DiskError> {
-    log.producers = ProducerTable::new(offset);
-    producers.into_iter().for_each(|(id, producer)| log.producers.restore(id, producer));
-    log.expire_producers(now_ms);
-    restore_recent_batches(log, offset)
 }
 
 /// Restores each producer's recent batches from the log, since a snapshot stores only the last one.

@@ -62,14 +62,14 @@ pub struct ProducerEntry {
     batches: [BatchMetadata; BATCHES_RETAINED],
     batch_count: u8,
     /// The leader epoch of the last batch, unless that came from a snapshot.
-    leader_epoch: LeaderEpoch,
+    pub(crate) leader_epoch: LeaderEpoch,
     /// The last batches that earlier leaders wrote. While these still await their responses, the
     /// Java client sends any number of further batches to the new leader, and retries them later.
-    inherited: Box<[BatchMetadata]>,
+    pub(crate) inherited: Box<[BatchMetadata]>,
     /// Epoch of the coordinator that wrote the last marker; -1 before the first.
     pub coordinator_epoch: i32,
     /// The offset of that marker, unless it came from a snapshot.
-    marker_offset: Offset,
+    pub(crate) marker_offset: Offset,
     /// The timestamp of the producer's last batch or marker.
     pub last_timestamp: i64,
     /// The first offset of the producer's open transaction, if it has one.
@@ -452,6 +452,13 @@ impl ProducerTable {
         if !self.verifications.get(&marker.producer_id).is_some_and(is_next_txn) {
             self.verifications.remove(&marker.producer_id);
         }
+    }
+
+    /// The table that had `producers` at `offset`.
+    pub(crate) fn restored(offset: Offset, producers: Vec<(ProducerId, ProducerEntry)>) -> Self {
+        let mut table = Self::new(offset);
+        producers.into_iter().for_each(|(id, producer)| table.restore(id, producer));
+        table
     }
 
     /// Inserts an entry from a snapshot.

@@ -7,11 +7,10 @@ use std::sync::Arc;
 
 use super::load::LogLoader;
 use super::log::Log;
-use super::producer_replay::restore_producers;
+use super::producer_state::ProducerTable;
 use crate::error::DiskError;
 use crate::formats::file_names::{FileKind, RECOVERY_MARK};
 use crate::formats::index::ActiveIndex;
-use crate::formats::producer_snapshot;
 use crate::formats::recovery_mark::{MarkedBatch, RecoveryMark};
 use crate::optional_files::{read_entry, remove_if_exists};
 use crate::segments::batch_reader::{HeaderReader, RecoveryReader};
@@ -44,7 +43,7 @@ impl Log {
             offset_index: active.offset_index.mark(),
             time_index: active.time_index.mark(),
             aborted_txns: active.aborted_txns.to_vec(),
-            producer_snapshot: producer_snapshot::encode(self.producers.iter()),
+            producers: self.producers.iter().map(|(id, it)| (id, it.clone())).collect(),
         }));
     }
 
@@ -80,9 +79,8 @@ impl LogLoader {
         }) else {
             return Ok(false);
         };
-        let producers = producer_snapshot::decode(&mark.producer_snapshot);
-        let (Some(header), Some(indexes), Some(producers)) =
-            (self.read_marked_batch(file, &mark)?, self.indexes_at(file, &mark), producers)
+        let (Some(header), Some(indexes)) =
+            (self.read_marked_batch(file, &mark)?, self.indexes_at(file, &mark))
         else {
             return Ok(false);
         };
@@ -106,7 +104,8 @@ impl LogLoader {
         if log.durable_until() > header.base_offset {
             log.durability.note_synced_records(log.end_offset);
         }
-        restore_producers(log, log.end_offset, producers, self.now_ms)?;
+        // As after a scan, those with old timestamps stay for now, so that they can retry.
+        log.producers = ProducerTable::restored(log.end_offset, mark.producers);
         // No snapshot file has them yet.
         log.producers.snapshot_offset = file.base_offset;
         Ok(true)
