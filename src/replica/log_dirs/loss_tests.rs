@@ -12,7 +12,7 @@ use ottla_base::common::TopicPartition;
 use ottla_base::env::Files;
 use ottla_metadata::{LOST_DIRECTORY_ID, PartitionRegistration};
 use ottla_protocol::records::metadata::{MetadataRecord, PartitionRecord};
-use ottla_storage::{Cut, CutCause};
+use ottla_storage::{Cut, CutCause, CutOutcome};
 
 fn partition_with(replicas: &[i32], change: impl FnOnce(&mut PartitionRecord)) -> MetadataRecord {
     let MetadataRecord::Partition(mut record) = partition_record(1, 0, 1, replicas) else {
@@ -186,7 +186,8 @@ async fn a_sole_replica_moves_only_when_the_records_that_it_has_cut_are_back() {
     node.append(batch(&["a"])).await;
     let partition = node.partition(0);
     let cut = Cut::End { offset: 0, cause: CutCause::Refetch };
-    partition.with_log_mut(|log| log.cut(&cut, NOW_MS).unwrap());
+    let outcome = partition.with_log_mut(|log| log.cut(&cut, NOW_MS).unwrap());
+    assert!(matches!(outcome, CutOutcome::Done));
     assert!(partition.awaits_own_records());
     node.replicas.lifecycle.move_replica(&TopicPartition::new("t", 0), "/b").unwrap();
     for expected_dir in [0, 1] {

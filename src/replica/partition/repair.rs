@@ -110,6 +110,13 @@ impl Partition {
         self.repair_flags.was_repaired.swap(false, Ordering::Relaxed)
     }
 
+    /// A recovery after a crash would cut all records after the corrupt ones from an active segment.
+    pub(crate) fn seal_checked(&self, check: &SegmentCheck, now_ms: i64) -> Result<(), DiskError> {
+        self.with_disk(|state, _| {
+            state.cleanable_log().map_or(Ok(()), |log| log.seal_checked(check, now_ms))
+        })
+    }
+
     /// Returns `None` if the segment has changed, or the log is moving to another directory.
     pub(crate) fn begin_repair(
         &self,

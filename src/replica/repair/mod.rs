@@ -188,6 +188,9 @@ impl LogRepairer {
             None => self.check_segment(&partition, job.base_offset).await?,
         };
         let check = job.check.insert(check);
+        // After a failure, the next attempt or the repair itself tries again.
+        drop(partition.seal_checked(check, self.env.clock.wall_ms()));
+        self.log_dirs.schedule_flush(&partition, FlushScope::SealedSegments);
         let missing =
             check.first_missing(partition.repair_sources().start_offset.max(job.stuck_at));
         if let Some(missing) = missing.clone() {
@@ -196,7 +199,6 @@ impl LogRepairer {
         let permit = partition.try_rewrite().ok_or(RepairFailure::Postponed)?;
         let begun = partition.begin_repair(check, self.env.clock.wall_ms());
         let repair = begun.map_err(RepairFailure::Disk)?.ok_or(RepairFailure::Postponed)?;
-        self.log_dirs.schedule_flush(&partition, FlushScope::SealedSegments);
         let result = self.rewrite(&partition, Rewrite { repair, _permit: permit }, fetch).await;
         // A follower may have cut the segment while it was read.
         let is_current = check.is_current();

@@ -78,8 +78,20 @@ pub struct SegmentRepair {
 }
 
 impl Log {
-    /// Begins the repair of what `check` has found, and rolls the log if that is in the active
-    /// segment. Returns `None` if the segment has changed since.
+    /// Rolls the log if `check` is of its active segment. Once that is flushed, no recovery scans it.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub fn seal_checked(&mut self, check: &SegmentCheck, now_ms: i64) -> Result<(), DiskError> {
+        if Arc::ptr_eq(&self.active().file, &check.file) {
+            self.roll(now_ms)?;
+            self.trusted_end = self.active_base_offset();
+        }
+        Ok(())
+    }
+
+    /// Begins the repair of what `check` has found, and seals its segment.
+    /// Returns `None` if the segment has changed since.
     ///
     /// # Errors
     /// [`DiskError`] if a file operation fails.
@@ -91,9 +103,7 @@ impl Log {
         if !check.is_current() {
             return Ok(None);
         }
-        if Arc::ptr_eq(&self.active().file, &check.file) {
-            self.roll(now_ms)?;
-        }
+        self.seal_checked(check, now_ms)?;
         let source = self.sealed().iter().find(|it| Arc::ptr_eq(&it.file, &check.file));
         let Some(source) = source else { return Ok(None) };
         Ok(Some(SegmentRepair {

@@ -333,6 +333,7 @@ impl LogDir {
         {
             assume_worst_compaction(&mut log);
         }
+        report_missing_end(&log, durable_offset);
         let damaged_from = if was_marked_clean && !loader.had_clean_shutdown {
             // Where gaps are allowed, recovery may have kept a batch with a wrong offset.
             Some(if log.is_never_compacted() { log.end_offset() } else { log.active_base_offset() })
@@ -537,6 +538,16 @@ mod tests {
         assert_eq!(
             Vec::from_iter(list_partition_dirs(&files, &logs).unwrap()),
             [(partition, "orders-0".to_owned())]
+        );
+    }
+}
+
+/// A recovery that has cut the log has said so itself.
+fn report_missing_end(log: &Log, durable_offset: Offset) {
+    if log.end_offset() < durable_offset && !log.has_cut_torn_write() {
+        tracing::error!(
+            dir = %log.location().dir().display(), from = log.end_offset(), to = durable_offset,
+            "a log ends before records that were flushed; they are lost unless another replica or the bucket has them"
         );
     }
 }

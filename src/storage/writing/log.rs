@@ -115,9 +115,9 @@ pub struct Log {
     pub(super) end_offset: Offset,
     pub(super) findings: StartupFindings,
     pub(super) durability: Durability,
-    /// The recovery point with which the log was opened or restored. While an empty segment starts
-    /// there, recovery need not scan the one before, which would bring forgotten producers back.
-    pub(super) trusted_end: Offset,
+    /// The recovery point with which the log was opened or restored, or the end of a corrupt segment. While an empty
+    /// segment starts there, recovery need not scan the one before, which would bring forgotten producers back or cut it.
+    pub(crate) trusted_end: Offset,
     /// Batches from this offset on were written or recovered by this process. Older ones have their
     /// CRCs verified when first read.
     pub(super) verified_from: Offset,
