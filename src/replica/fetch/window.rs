@@ -26,6 +26,12 @@ const RESPONSES_MAX: usize = 4 * UNPACED_RESPONSES;
 /// A follower that has not reported a response for this long, and for four round trips, gets no more. Its fetch ends,
 /// as it does over a short link, and so the leader notices that it is no longer reached.
 const REPORT_PATIENCE: Duration = Duration::from_millis(400);
+/// With fewer bytes in flight, the leader goes on whatever the link has carried so far.
+const LINK_BYTES_MIN: usize = 256 << 10;
+/// A response that is this small measures the link's delay, and not its width.
+const PROBE_BYTES_MAX: usize = 16 << 10;
+/// How long a partition may wait behind the records of others, beyond one round trip.
+const QUEUE_DELAY: Duration = Duration::from_millis(20);
 /// The number of a response after which the leader waits until the follower has applied all.
 pub const LAST_RESPONSE: i64 = 0;
 
@@ -58,12 +64,19 @@ pub(super) struct Window {
     /// From sending the latest response that was reported until that report.
     round_trip: Duration,
     short_until: Option<Instant>,
+    /// The round trip of a response that has waited behind no records.
+    link_delay: Duration,
+    /// What the link carries in two of those and the [`QUEUE_DELAY`], at the rate of the latest report.
+    link_bytes: usize,
+    reported_bytes: u64,
 }
 
 struct SentResponse {
     number: i64,
     size_bytes: usize,
     sent_at: Instant,
+    /// The window's count when this was sent.
+    reported_bytes: u64,
 }
 
 impl Window {
@@ -73,11 +86,24 @@ impl Window {
             LAST_RESPONSE => self.in_flight.len(),
             _ => self.in_flight.iter().take_while(|it| (1..=number).contains(&it.number)).count(),
         };
+        let reported = self.in_flight.iter().take(count);
+        self.reported_bytes += reported.map(|it| it.size_bytes as u64).sum::<u64>();
         let Some(latest) = self.in_flight.drain(..count).next_back() else { return };
         self.round_trip = now - latest.sent_at;
+        self.measure_link((self.reported_bytes - latest.reported_bytes) as usize);
         if self.round_trip < SHORT_ROUND_TRIP {
             self.short_until = Some(now + SHORT_LINK_MEMORY);
         }
+    }
+
+    /// On a narrow link, a full window of one partition would hold up all others.
+    fn measure_link(&mut self, round_trip_bytes: usize) {
+        if round_trip_bytes <= PROBE_BYTES_MAX || self.round_trip < self.link_delay {
+            self.link_delay = self.round_trip;
+        }
+        let time = 2 * self.link_delay + QUEUE_DELAY;
+        let round_trips = time.div_duration_f64(self.round_trip.max(SHORT_ROUND_TRIP));
+        self.link_bytes = (round_trip_bytes as f64 * round_trips) as usize;
     }
 
     pub fn is_in_flight(&self, number: i64) -> bool {
@@ -96,10 +122,9 @@ impl Window {
         let bytes_max = window_bytes.saturating_sub_unsigned(sent_bytes as u32);
         let paced_at = latest.sent_at + self.round_trip / UNPACED_RESPONSES as u32;
         let is_overdue = now - oldest.sent_at > REPORT_PATIENCE.max(4 * self.round_trip);
+        let is_full = bytes_max <= 0 || sent_bytes >= self.link_bytes.max(LINK_BYTES_MIN);
         match self.in_flight.len() {
-            _ if latest.number == LAST_RESPONSE || bytes_max <= 0 || is_overdue => {
-                Turn::AfterRequest
-            }
+            _ if latest.number == LAST_RESPONSE || is_full || is_overdue => Turn::AfterRequest,
             RESPONSES_MAX.. => Turn::AfterRequest,
             UNPACED_RESPONSES.. if now < paced_at => Turn::At(paced_at),
             _ => Turn::Now { bytes_max },
@@ -139,7 +164,9 @@ impl FollowerWindow {
             "records ahead of a request",
             size_bytes > 0 && !session.window.in_flight.is_empty()
         );
-        session.window.in_flight.push_back(SentResponse { number, size_bytes, sent_at: now });
+        let reported_bytes = session.window.reported_bytes;
+        let sent = SentResponse { number, size_bytes, sent_at: now, reported_bytes };
+        session.window.in_flight.push_back(sent);
         number
     }
 }

@@ -164,6 +164,32 @@ async fn many_small_responses_are_spread_over_the_round_trip_and_end_without_a_r
     assert_eq!((count, link.node.env.clock.now() - start), (RESPONSES_MAX, 3 * LONG));
 }
 
+/// The most responses of a megabyte that come to be in flight, if the link needs `transfer` for each.
+fn most_in_flight(transfer: Duration) -> usize {
+    let (mut window, mut now) =
+        (Window { link_delay: LONG, ..Window::default() }, Instant::default());
+    let (mut number, mut most) = (0, 0);
+    for _ in 0..50 {
+        while let Turn::Now { .. } = window.turn(10 << 20, now) {
+            number += 1;
+            let reported_bytes = window.reported_bytes;
+            let sent = SentResponse { number, size_bytes: 1 << 20, sent_at: now, reported_bytes };
+            window.in_flight.push_back(sent);
+        }
+        most = most.max(window.in_flight.len());
+        let oldest = &window.in_flight[0];
+        now = now.max(oldest.sent_at + LONG) + transfer;
+        window.take_receipt(Receipt::Until(oldest.number), now);
+    }
+    most
+}
+
+#[test]
+fn the_window_fills_only_as_far_as_the_link_carries_it() {
+    let transfers = [1, 500].map(Duration::from_millis);
+    assert_eq!(transfers.map(most_in_flight), [10, 1]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_follower_that_reports_nothing_gets_no_more_until_it_does() {
     let mut link = Link::open(LONG).await;
