@@ -97,14 +97,21 @@ fn decimal(number: u64, buffer: &mut Vec<u8>) -> &[u8] {
 fn read_lines(path: &str, delimiter: &str, out: &mut Output) -> ToolResult<Vec<String>> {
     let full_path = std::env::current_dir().unwrap_or_default().join(path);
     writeln!(out, "Reading payloads from: {}", full_path.display())?;
-    let delimiter = Regex::new(delimiter)
-        .map_err(|error| ToolError::exception("java.util.regex.PatternSyntaxException", error))?;
+    let delimiter = parse_delimiter(delimiter)?;
     let lines = if full_path.exists() { split(&read_text(path)?, &delimiter) } else { Vec::new() };
     if lines.is_empty() {
         return Err(ToolError::illegal_argument("File does not exist or empty file provided."));
     }
     writeln!(out, "Number of records read: {}", lines.len())?;
     Ok(lines)
+}
+
+/// Once a file is read, all its line endings are `\n`.
+fn parse_delimiter(pattern: &str) -> ToolResult<Regex> {
+    let endings = ["\\r\\n", "\r\n", "\\r", "\r"];
+    let pattern = endings.iter().fold(pattern.to_owned(), |it, ending| it.replace(ending, "\n"));
+    Regex::new(&pattern)
+        .map_err(|error| ToolError::exception("java.util.regex.PatternSyntaxException", error))
 }
 
 /// As with Java's `Scanner`, a delimiter at either end makes no empty line.
@@ -134,10 +141,17 @@ mod tests {
     }
 
     #[test]
+    fn a_delimiter_may_name_any_line_ending() {
+        for pattern in ["\\r\\n", "\r\n", "\\r?\\n", "\\r", "[\\r\\n]+"] {
+            let delimiter = parse_delimiter(pattern).ok().unwrap();
+            assert_eq!(split("ab\ncd\n", &delimiter), ["ab", "cd"], "{pattern}");
+        }
+    }
+
+    #[test]
     fn only_the_empty_lines_inside_a_file_are_values() {
         let lines = |text| split(text, &Regex::new("\\n").unwrap());
         assert_eq!(lines("\na\n\nb\n"), ["a", "", "b"]);
-        assert_eq!(lines("a\r\nb"), ["a\r", "b"]);
         assert!(lines("\n").is_empty() && lines("").is_empty());
     }
 }
