@@ -1,6 +1,7 @@
 //! Suggests the intended broker key for a misspelt name.
 
 use super::broker_keys;
+use crate::TopicConfig;
 
 /// How often each lowercase letter occurs in a name. All other bytes share index 0.
 type LetterCounts = [u8; 32];
@@ -14,11 +15,15 @@ fn count_letters(name: &str) -> LetterCounts {
     letters
 }
 
-/// The broker key that is closest in spelling to `name`, if it is close enough to suggest.
+/// The broker key that is closest in spelling to `name`, if it is close enough to suggest. For a
+/// topic's key, it is the one that sets its default.
 ///
 /// Another program's file can contain hundreds of unknown names, and comparing each with every key
 /// would add half a second to startup. So a cheap lower bound sorts most keys out first.
 pub fn nearest_broker_key(name: &str) -> Option<&'static str> {
+    if let Some(key) = TopicConfig::KEYS.iter().find(|key| key.name == name) {
+        return key.broker_synonym;
+    }
     let limit = max_edit_distance(name);
     let scored = candidates(name, limit).map(|known| (strsim::osa_distance(name, known), known));
     scored.filter(|(distance, _)| *distance <= limit).min().map(|(_, name)| name)
@@ -55,6 +60,7 @@ mod tests {
             ("log.dris",                  Some("log.dirs")),
             ("advertized.listeners",      Some("advertised.listeners")),
             ("ottla.http.prot",           Some("ottla.http.port")),
+            ("flush.messages",            Some("log.flush.interval.messages")),
             ("zookeeper.connect",         None),
             ("x",                         None),
         ];
