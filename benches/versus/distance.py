@@ -22,7 +22,12 @@ SAMPLES = 200
 KAFKA_WARM_UP_S = 40
 NEIGHBOURS = production.Fleet(200, partitions=cluster.NODES, consumers=0, size=100)
 # The producer keeps far more in flight than a connection between the brokers can.
-BULK = loads.PRODUCER | {"batch.size": 1_000_000, "batch.num.messages": 1_000_000, "max.in.flight.requests.per.connection": 20, "linger.ms": 20}
+BULK = loads.PRODUCER | {
+    "batch.size": 1_000_000,
+    "batch.num.messages": 1_000_000,
+    "max.in.flight.requests.per.connection": 20,
+    "linger.ms": 20,
+}
 RECORD_BYTES = 1000
 
 
