@@ -11,7 +11,7 @@ from pathlib import Path
 
 import charts
 import sizing
-from results import Results, markdown, number
+from results import Results, markdown, number, ratio_cell
 from rows import PERCENTILES
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -47,7 +47,10 @@ CLUSTER_ROWS = {
     "cold-disk-3": [", p99.9"],
 }
 SUSTAINED_ROWS = {"sustained-3": [""]}
-MIRRORING_ROWS = ["mirror", "mirror-wide", "mirror-open", "mirror-far"]
+MIRRORING_ROWS = ["mirror", "mirror-wide", "mirror-open"]
+FAR_MIRROR_ROWS = ["mirror-far"]
+DISTANCE_ROWS = ["distance-2", "distance-40"]
+FLUSH_ROWS = {"steady": [", p50", ", p99"], "steady-flush": [", p50", ", p99"], "busy-disk-new": [", p99.9"]}
 TIERING_ROWS = ["tiered-directory", "tiered-s3", "tiered-small", "tiered-restore"]
 LATENCY_PANELS = {
     "crowd": "many clients",
@@ -134,7 +137,7 @@ def production_table(results: Results, rows: dict[str, list[str]]) -> str:
         for name in (next(iter(row.lines)) + ending for ending in endings):
             ratio = row.ratio(name, "ottla", "kafka")
             cells = (row.cell(name, broker) for broker in ("kafka", "ottla"))
-            table.append([name, row.lines[name]["unit"], *cells, f"{ratio:.2f}" if ratio else ""])
+            table.append([name, row.lines[name]["unit"], *cells, ratio_cell(ratio)])
     return markdown(table)
 
 
@@ -153,6 +156,8 @@ def main(source: str | None = None) -> None:
         "cluster": CLUSTER_ROWS,
         "sustained": SUSTAINED_ROWS,
         "mirroring": MIRRORING_ROWS,
+        "far-mirror": FAR_MIRROR_ROWS,
+        "distance": [*DISTANCE_ROWS, *FLUSH_ROWS],
         "tiering": TIERING_ROWS,
     }
     side_runs = {name: chosen_run(given, f"{name}.jsonl", rows) for name, rows in side_rows.items()}
@@ -165,6 +170,9 @@ def main(source: str | None = None) -> None:
     tables["cluster"] = production_table(side_runs["cluster"], CLUSTER_ROWS)
     tables["sustained"] = production_table(side_runs["sustained"], SUSTAINED_ROWS)
     tables["mirroring"] = side_runs["mirroring"].table(MIRRORING_ROWS).replace("| Kafka |", "| MirrorMaker 2 |")
+    tables["far-mirror"] = side_runs["far-mirror"].table(FAR_MIRROR_ROWS)
+    tables["distance"] = side_runs["distance"].table(DISTANCE_ROWS)
+    tables["flushes"] = production_table(side_runs["distance"], FLUSH_ROWS)
     tables["tiering"] = side_runs["tiering"].table(TIERING_ROWS)
     tables |= {f"{name}-conditions": run.describe() for name, run in side_runs.items()}
     size_table = sizing.table(first_figure(production, "ottla", "sustained", ": processor"), partial(first_figure, results, "ottla"))

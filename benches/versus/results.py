@@ -89,7 +89,7 @@ class Results:
         for row in rows:
             for name, line in row.lines.items():
                 ratios = (row.ratio(name, column) for column in compared)
-                cells = [*(row.cell(name, column) for column in columns), *(f"{ratio:.2f}" if ratio else "" for ratio in ratios)]
+                cells = [*(row.cell(name, column) for column in columns), *map(ratio_cell, ratios)]
                 table.append([name, line["unit"], *cells])
         return markdown(table)
 
@@ -116,6 +116,12 @@ def number(value: float) -> str:
     value = float(f"{value:.3g}")
     decimals = min(3, max(0, 2 - math.floor(math.log10(abs(value))))) if value else 0
     return f"{value:,.{decimals}f}".replace(",", " ")
+
+
+def ratio_cell(ratio: float | None) -> str:
+    if not ratio:
+        return ""
+    return f"{ratio:.2f}" if ratio >= 0.005 else f"{ratio:.3f}"
 
 
 def markdown(table: list[list[str]]) -> str:
