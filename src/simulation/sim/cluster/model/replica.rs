@@ -111,9 +111,11 @@ impl PartitionModel {
             replica.held_end = 0;
         }
         let known = replica.last_high_watermark.replace(now.high_watermark);
+        // A crash may take back the start that had buried it.
+        let is_cut = now.end_offset < replica.held_end;
+        let is_exposed = |it: &mut Damage| is_cut || now.start_offset <= it.offsets.start;
         if earlier.is_none()
-            && now.end_offset < replica.held_end
-            && let Some(damage) = replica.buried_damage.take()
+            && let Some(damage) = replica.buried_damage.take_if(is_exposed)
         {
             self.excuse_damage(node, damage);
         }
