@@ -64,8 +64,8 @@ pub(super) struct Window {
     /// From sending the latest response that was reported until that report.
     round_trip: Duration,
     short_until: Option<Instant>,
-    /// The round trip of a response that has waited behind no records.
-    link_delay: Duration,
+    /// The round trip of the latest small response, or any shorter one since.
+    link_delay: Option<Duration>,
     /// What the link carries in two of those and the [`QUEUE_DELAY`], at the rate of the latest report.
     link_bytes: usize,
     reported_bytes: u64,
@@ -98,10 +98,10 @@ impl Window {
 
     /// On a narrow link, a full window of one partition would hold up all others.
     fn measure_link(&mut self, round_trip_bytes: usize) {
-        if round_trip_bytes <= PROBE_BYTES_MAX || self.round_trip < self.link_delay {
-            self.link_delay = self.round_trip;
-        }
-        let time = 2 * self.link_delay + QUEUE_DELAY;
+        let earlier = self.link_delay.filter(|_| round_trip_bytes > PROBE_BYTES_MAX);
+        let link_delay = earlier.map_or(self.round_trip, |it| it.min(self.round_trip));
+        self.link_delay = Some(link_delay);
+        let time = 2 * link_delay + QUEUE_DELAY;
         let round_trips = time.div_duration_f64(self.round_trip.max(SHORT_ROUND_TRIP));
         self.link_bytes = (round_trip_bytes as f64 * round_trips) as usize;
     }

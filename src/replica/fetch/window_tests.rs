@@ -165,9 +165,8 @@ async fn many_small_responses_are_spread_over_the_round_trip_and_end_without_a_r
 }
 
 /// The most responses of a megabyte that come to be in flight, if the link needs `transfer` for each.
-fn most_in_flight(transfer: Duration) -> usize {
-    let (mut window, mut now) =
-        (Window { link_delay: LONG, ..Window::default() }, Instant::default());
+fn most_in_flight(link_delay: Option<Duration>, transfer: Duration) -> usize {
+    let (mut window, mut now) = (Window { link_delay, ..Window::default() }, Instant::default());
     let (mut number, mut most) = (0, 0);
     for _ in 0..50 {
         while let Turn::Now { .. } = window.turn(10 << 20, now) {
@@ -187,7 +186,8 @@ fn most_in_flight(transfer: Duration) -> usize {
 #[test]
 fn the_window_fills_only_as_far_as_the_link_carries_it() {
     let transfers = [1, 500].map(Duration::from_millis);
-    assert_eq!(transfers.map(most_in_flight), [10, 1]);
+    assert_eq!(transfers.map(|it| most_in_flight(Some(LONG), it)), [10, 1]);
+    assert_eq!(transfers.map(|it| most_in_flight(None, it)), [10, 3], "without a small response");
 }
 
 #[tokio::test(start_paused = true)]
