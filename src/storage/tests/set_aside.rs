@@ -5,7 +5,7 @@ use crate::testing::{
     ENOSPC, NOW, TestDisk, append, batch, contents, decode_records, fill, row, small_config,
 };
 use crate::writing::set_aside::UNCONFIRMED_AGE_MS_MAX;
-use crate::{CheckpointRow, CutCause, Log, LogDir};
+use crate::{CheckpointRow, Cut, CutCause, CutOutcome, Log, LogDir};
 use ottla_base::common::{LeaderEpoch, Offset, VerificationGuard};
 use ottla_base::env::FileOp;
 
@@ -48,6 +48,20 @@ fn a_segment_is_kept_across_a_restart_until_its_records_are_back_and_durable() {
         log.take_obsolete_cuts(NOW).remove().unwrap();
         assert_eq!(data_files(&disk, CUT_SUFFIX), before[kept_from + 1..]);
     }
+}
+
+#[test]
+fn a_refetch_leaves_nothing_of_an_earlier_one_whose_records_are_back() {
+    let disk = TestDisk::new(small_config());
+    let (dir, mut log) = three_segments(&disk);
+    log.set_aside_from(5, CutCause::Refetch, NOW).unwrap();
+    fill(&mut log, 10);
+    log.flush().unwrap();
+    let cut = Cut::End { offset: 5, cause: CutCause::Refetch };
+    while matches!(log.cut(&cut, NOW).unwrap(), CutOutcome::NeedsCheckpoint) {
+        dir.write_checkpoints([row(&log)]).unwrap();
+    }
+    assert_eq!(offsets_in(&disk, CUT_SUFFIX), Vec::from_iter(5..15));
 }
 
 #[test]

@@ -61,6 +61,11 @@ impl Log {
     pub fn cut(&mut self, cut: &Cut, now_ms: i64) -> Result<CutOutcome, DiskError> {
         let offset = cut.end_offset();
         self.location.count_truncation();
+        if let Cut::End { cause: CutCause::Refetch, .. } = cut {
+            // They would mix with the records that are cut now, which may lack their tombstones.
+            // A disk that cannot remove them fails the cut too.
+            drop(self.take_obsolete_cuts(now_ms).remove());
+        }
         let is_kept = !matches!(cut, Cut::End { cause: CutCause::GivenUp, .. });
         if offset < self.end_offset && is_kept && !self.is_checkpointed_for_cut(offset) {
             self.prepare_truncation(offset);
@@ -144,7 +149,7 @@ impl Log {
     }
 
     /// Removes the records from `offset` on without any care, as a fault would.
-    #[cfg(feature = "testing")]
+    #[cfg(any(test, feature = "testing"))]
     pub fn lose_records_from(&mut self, offset: Offset, now_ms: i64) -> Result<(), DiskError> {
         self.prepare_truncation(offset);
         self.truncate_to(offset, now_ms).map(drop)
