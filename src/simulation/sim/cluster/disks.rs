@@ -216,7 +216,10 @@ impl SimCluster {
                 let first_offset =
                     if cause == Cause::PowerLoss { first.offsets().start } else { *segment };
                 let previous = before.batches.range(..first_offset).next_back();
-                let start = previous.map_or(*segment, |(_, (_, it))| it.offsets().end);
+                let log_start =
+                    if partition.is_compacted() { partition.start_max } else { *segment };
+                let start =
+                    previous.map_or(log_start.min(*segment), |(_, (_, it))| it.offsets().end);
                 let next_segment =
                     before.segments.range(last.offsets().start + 1..).next().copied();
                 let end = next_segment.unwrap_or(before.end());

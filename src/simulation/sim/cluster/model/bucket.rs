@@ -142,6 +142,11 @@ impl PartitionModel {
             Vec::from_iter(copy.batches().filter(|it| it.offsets().end > offsets.start).cloned());
         // The bucket wins after a loss. It then has abort markers of its own, or an old leader's records.
         let own = batches.iter().position(|it| !self.history.contains(it, self.is_compacted()));
+        // An earlier leader's upload may land after the cut, and is then as outdated as what it replaces.
+        if is_cut && own.is_some() && stamp.leader_epoch < self.registration.leader_epoch.0 {
+            self.bucket = Some(BucketCopy { is_outdated: true, ..copy });
+            return;
+        }
         if let Some(first) = own {
             assert!(!is_cut, "the bucket keeps records that were cut from a mirror\n{self}");
             assert!(
