@@ -521,6 +521,16 @@ pub(crate) fn list_partition_dirs(
     Ok(entries.filter_map(move |entry| Some((classify_entry(files, dir, &entry)?, entry.name))))
 }
 
+/// A recovery that has cut the log has said so itself.
+fn report_missing_end(log: &Log, durable_offset: Offset) {
+    if log.end_offset() < durable_offset && !log.has_cut_torn_write() {
+        tracing::error!(
+            dir = %log.location().dir().display(), from = log.end_offset(), to = durable_offset,
+            "a log ends before records that were flushed; they are lost unless another replica or the bucket has them"
+        );
+    }
+}
+
 #[cfg(all(test, unix))]
 mod tests {
     use super::*;
@@ -538,16 +548,6 @@ mod tests {
         assert_eq!(
             Vec::from_iter(list_partition_dirs(&files, &logs).unwrap()),
             [(partition, "orders-0".to_owned())]
-        );
-    }
-}
-
-/// A recovery that has cut the log has said so itself.
-fn report_missing_end(log: &Log, durable_offset: Offset) {
-    if log.end_offset() < durable_offset && !log.has_cut_torn_write() {
-        tracing::error!(
-            dir = %log.location().dir().display(), from = log.end_offset(), to = durable_offset,
-            "a log ends before records that were flushed; they are lost unless another replica or the bucket has them"
         );
     }
 }
