@@ -33,7 +33,7 @@ pub(crate) struct PartitionDirListing {
     pub first_orphan: Option<Offset>,
     /// The same after the first segment, among those that the broker was not deleting.
     pub first_hole: Option<Offset>,
-    /// The lowest base offset of a segment that the broker itself was deleting.
+    /// The lowest base offset of a segment that the broker itself was deleting, unless that does not explain an orphan.
     first_deleted: Option<Offset>,
 }
 
@@ -97,8 +97,11 @@ pub(crate) fn clean_up_and_list(
         }
         if has(FileKind::OffsetIndex) || has(FileKind::TimeIndex) {
             listing.first_orphan.get_or_insert(base_offset);
-            if !listing.segments.is_empty() && !deleted.contains(&base_offset) {
-                listing.first_hole.get_or_insert(base_offset);
+            match (deleted.contains(&base_offset), listing.segments.is_empty()) {
+                // The broker renames all files of a segment before it removes one.
+                (false, true) => listing.first_deleted = None,
+                (false, false) => _ = listing.first_hole.get_or_insert(base_offset),
+                (true, _) => {}
             }
         }
         // Without a data file these are orphans. Only the newest snapshot is still useful.

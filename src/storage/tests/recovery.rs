@@ -452,6 +452,27 @@ fn the_loss_of_the_first_segment_commits_nothing() {
     assert_eq!((loaded.log.lost_start(), loaded.high_watermark), (Some(0), 3));
 }
 
+#[test]
+fn a_deletion_before_a_crash_does_not_explain_the_loss_of_the_next_segment() {
+    let disk = TestDisk::new(small_config());
+    let dir = disk.open().unwrap();
+    let mut log = disk.create(&dir);
+    for _ in 0..3 {
+        log.roll(NOW).unwrap();
+        fill(&mut log, 5);
+    }
+    log.flush().unwrap();
+    dir.write_checkpoints([crate::CheckpointRow { start_offset: Some(5), ..row(&log) }]).unwrap();
+    drop((log, dir));
+    let path = |base: i64, suffix| disk.path.join(format!("orders-0/{base:020}.{suffix}"));
+    for kind in ["log", "index", "timeindex"] {
+        let deleted = path(0, format!("{kind}.deleted"));
+        disk.files.rename(&path(0, kind.to_owned()), &deleted).unwrap();
+    }
+    disk.files.remove_file(&path(5, "log".to_owned())).unwrap();
+    assert_eq!(disk.load(&disk.open().unwrap(), None).logs[0].log.lost_start(), Some(5));
+}
+
 /// After a failed fsync, the kernel marks the unwritten pages as clean.
 #[test]
 fn data_that_a_failed_fsync_left_in_the_page_cache_is_durable_after_a_restart() {
