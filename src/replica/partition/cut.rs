@@ -54,6 +54,7 @@ pub struct TruncationProgress {
 struct Standing {
     committed_offset: Offset,
     is_elected: bool,
+    is_leader: bool,
     is_replicated: bool,
     is_closed: bool,
 }
@@ -103,9 +104,11 @@ fn plan_divergence(log: &Log, offset: Offset, standing: Standing) -> CutPlan {
     let cause = if is_kept { CutCause::Committed } else { CutCause::Unconfirmed };
     if !loses_keys(log, offset, sequel) {
         let cut = cut_end(log, offset, cause);
-        // A mirror's follower stays in the ISR through a cut, and must not lead without its evicted records.
-        let given_up = Some(cut.end_offset())
-            .filter(|end| *end < offset && standing.is_closed && !standing.is_elected);
+        // A mirror's replica stays in the ISR through a cut, and must not lead without its evicted records.
+        // An elected one with followers would hand over to those that the source has yet to cut.
+        let is_sole_and_waiting = !standing.is_replicated && !standing.is_leader;
+        let notes_damage = standing.is_closed && (!standing.is_elected || is_sole_and_waiting);
+        let given_up = Some(cut.end_offset()).filter(|end| *end < offset && notes_damage);
         return CutPlan { cut, damaged_from: log.damaged_from().into_iter().chain(given_up).min() };
     }
     if standing.is_elected {
@@ -171,6 +174,7 @@ impl Partition {
             let standing = Standing {
                 committed_offset: state.committed_offset(),
                 is_elected: state.role().is_elected,
+                is_leader: state.is_leader(),
                 is_replicated: state.role().is_replicated(),
                 is_closed: state.role().partition.is_closed(),
             };

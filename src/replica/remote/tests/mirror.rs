@@ -110,6 +110,20 @@ async fn a_follower_that_is_cut_among_its_evicted_records_does_not_lead_without_
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_sole_replica_that_is_cut_among_its_evicted_records_notes_that_it_lacks_them() {
+    let it = closed(TieredSetup::default().start().await).await;
+    it.copy("abcdefghijk", 11).await;
+    let partition = it.node.partition(0);
+    let position = partition.copy_position().unwrap().end;
+    partition.await_bucket();
+    while !partition.truncate(position, &Truncation::DivergedAt(5), NOW_MS).unwrap().is_done {
+        it.node.replicas.log_dirs.write_checkpoints_in(0);
+    }
+    let marks = partition.with_log(|log| (log.end_offset(), log.damaged_from()));
+    assert_eq!(marks.unwrap(), (0, Some(0)));
+}
+
+#[tokio::test(start_paused = true)]
 async fn beside_an_earlier_release_it_is_not() {
     let it = closed(TieredNode::beside_earlier_release().await).await;
     it.copy("abcdefghijk", 11).await;
