@@ -37,6 +37,12 @@ impl LoopDisk {
     /// keeps the old one alive, and `mount -o loop` would bring back its shut-down file system.
     pub fn mount(&mut self, options: &str) -> Result<(), String> {
         let image = path_string(&self.image);
+        if !capture_stdout(command("losetup", &["--associated", &image]))?.trim().is_empty() {
+            // The old file system writes its buffers when that namespace ends, which must not reach the new one.
+            let copy = format!("{image}.copy");
+            capture_stdout(command("cp", &["--sparse=always", &image, &copy]))?;
+            std::fs::rename(&copy, &image).map_err(|e| format!("{copy}: {e}"))?;
+        }
         let device = capture_stdout(command("losetup", &["--find", "--show", &image]))?;
         let (device, mount_point) = (device.trim(), path_string(&self.mount_point));
         let mounted = capture_stdout(command("mount", &["-o", options, device, &mount_point]));
