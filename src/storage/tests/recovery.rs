@@ -3,6 +3,7 @@
 use crate::Reliance;
 use std::path::Path;
 
+use super::set_aside::three_segments;
 use crate::testing::{
     EPOCH, NOW, TestDisk, abort_marker_offsets, append, batch, contents, fill, marker, partition,
     producer_batch, row, small_config, topic_id,
@@ -455,13 +456,7 @@ fn the_loss_of_the_first_segment_commits_nothing() {
 #[test]
 fn a_deletion_before_a_crash_does_not_explain_the_loss_of_the_next_segment() {
     let disk = TestDisk::new(small_config());
-    let dir = disk.open().unwrap();
-    let mut log = disk.create(&dir);
-    for _ in 0..3 {
-        log.roll(NOW).unwrap();
-        fill(&mut log, 5);
-    }
-    log.flush().unwrap();
+    let (dir, log) = three_segments(&disk);
     dir.write_checkpoints([crate::CheckpointRow { start_offset: Some(5), ..row(&log) }]).unwrap();
     drop((log, dir));
     let path = |base: i64, suffix| disk.path.join(format!("orders-0/{base:020}.{suffix}"));

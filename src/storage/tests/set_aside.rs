@@ -10,7 +10,7 @@ use ottla_base::common::{LeaderEpoch, Offset, VerificationGuard};
 use ottla_base::env::FileOp;
 
 /// A flushed log with the segments 0, 5 and 10, of five records each.
-fn three_segments(disk: &TestDisk) -> (LogDir, Log) {
+pub(super) fn three_segments(disk: &TestDisk) -> (LogDir, Log) {
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     for _ in 0..3 {
