@@ -150,7 +150,7 @@ def the_go_installer_names_a_testcontainers_that_is_too_old(samples):
     (folder / "stub/go.mod").write_text(f"module {module}\n")
     environment = {**os.environ, "OTTLA_BIN": samples.binary, "GOPROXY": "off"}
     for requirement, is_too_old in (("", False), (f"require {module} v0.34.0", True), (f"require {module} v0.35.0", False)):
-        (folder / "go.mod").write_text(f"module shop\n{requirement}\nreplace {module} => ./stub\n")
+        (folder / "go.mod").write_text(f"module shop\ngo 1.21\n{requirement}\nreplace {module} => ./stub\n")
         printed = run(Path(os.environ["REPOSITORY"], "kits/go/install"), cwd=folder, env=environment)
         assert (f"go get {module}@v0.35.0" in printed) == is_too_old, requirement
 
