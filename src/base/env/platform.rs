@@ -129,7 +129,7 @@ impl Volume {
 
     /// What the kernel has yet to write, to all volumes together.
     pub fn dirty_bytes() -> Option<u64> {
-        let text = fs::read_to_string("/proc/meminfo").ok()?;
+        let text = read_kernel_file(&Files::Real, "/proc/meminfo");
         let kib = |name: &str| {
             let value = text.lines().find_map(|line| line.strip_prefix(name))?;
             value.trim().strip_suffix(" kB")?.parse::<u64>().ok()
