@@ -71,6 +71,17 @@ fn a_copy_may_start_inside_its_first_batch() {
     assert_eq!(log.end_offset_for_epoch(LEADER_EPOCH), Some((LEADER_EPOCH, 12)));
 }
 
+/// A follower would otherwise keep a gap of an earlier epoch in place of that batch.
+#[test]
+fn no_records_below_the_start_reach_into_the_batch_that_it_lies_in() {
+    let disk = TestDisk::new(small_config());
+    let mut log = disk.create(&disk.open().unwrap());
+    log.set_copy_id(1);
+    assert_eq!(append(&mut log, &[0, 5].map(|it| two_records(it, |_| {})).concat()), None);
+    log.advance_start_offset(1).unwrap();
+    assert_eq!([1, 5].map(|it| log.batches_end_below(it).unwrap()), [1, 2]);
+}
+
 /// The source may have been compacted only in the past.
 #[test]
 fn a_gap_survives_a_kill_although_the_topic_is_not_compacted() {

@@ -123,7 +123,7 @@ impl Log {
         self.end_offset_for_epoch(last_closed).map_or(self.end_offset, |(_, end)| end)
     }
 
-    /// Where the last batch below `offset` ends, or else the log's start.
+    /// Where the records below `offset` end, or else the log's start.
     ///
     /// # Errors
     /// [`DiskError`] if the headers near `offset` cannot be read.
@@ -142,7 +142,8 @@ impl Log {
                 let mut end = None;
                 while let Some((_, header)) = headers.next()?.filter(|it| it.1.base_offset < offset)
                 {
-                    end = Some(header.next_offset());
+                    // A log may start inside a batch, and so may that batch's epoch.
+                    end = Some(header.next_offset().min(offset));
                 }
                 if let Some(end) = end {
                     return Ok(end.max(self.start_offset));
