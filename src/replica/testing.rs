@@ -298,7 +298,7 @@ pub struct TieredSetup {
     pub partition_count: i32,
     /// They follow the topic's creation at each startup.
     pub records: Vec<MetadataRecord>,
-    sim: SimFiles,
+    pub sim: SimFiles,
 }
 
 impl TieredSetup {

@@ -21,6 +21,8 @@ pub enum Truncation {
     Refetch(Offset),
     /// The source has deleted or evicted all that this log has.
     Skip(LocalBase),
+    /// The bucket was cut among the evicted records, and now ends at this base.
+    Rewind(LocalBase),
 }
 
 impl Truncation {
@@ -54,7 +56,6 @@ pub struct TruncationProgress {
 struct Standing {
     committed_offset: Offset,
     is_elected: bool,
-    is_leader: bool,
     is_replicated: bool,
     is_closed: bool,
 }
@@ -90,6 +91,7 @@ fn plan_cut(log: &Log, truncation: &Truncation, standing: Standing) -> CutPlan {
             }
         }
         Truncation::Skip(ref base) => CutPlan { cut: Cut::Skip(base.clone()), damaged_from },
+        Truncation::Rewind(ref base) => CutPlan { cut: Cut::Rewind(base.clone()), damaged_from },
     }
 }
 
@@ -104,11 +106,8 @@ fn plan_divergence(log: &Log, offset: Offset, standing: Standing) -> CutPlan {
     let cause = if is_kept { CutCause::Committed } else { CutCause::Unconfirmed };
     if !loses_keys(log, offset, sequel) {
         let cut = cut_end(log, offset, cause);
-        // A mirror's replica stays in the ISR through a cut, and must not lead without its evicted records.
-        // An elected one with followers would hand over to those that the source has yet to cut.
-        let is_sole_and_waiting = !standing.is_replicated && !standing.is_leader;
-        let notes_damage = standing.is_closed && (!standing.is_elected || is_sole_and_waiting);
-        let given_up = Some(cut.end_offset()).filter(|end| *end < offset && notes_damage);
+        // A mirror's follower stays in the ISR through a cut, and must not lead without its evicted records.
+        let given_up = Some(cut.end_offset()).filter(|end| *end < offset && !standing.is_elected);
         return CutPlan { cut, damaged_from: log.damaged_from().into_iter().chain(given_up).min() };
     }
     if standing.is_elected {
@@ -156,7 +155,9 @@ impl Partition {
             let offset = match *truncation {
                 Truncation::Diverged { epoch, end_offset } => shared_end(log, epoch, end_offset),
                 Truncation::DivergedAt(offset) => offset,
-                Truncation::Refetch(_) | Truncation::Skip(_) => return None,
+                Truncation::Refetch(_) | Truncation::Skip(_) | Truncation::Rewind(_) => {
+                    return None;
+                }
             };
             Some(if loses_keys(log, offset, Sequel::NONE) { 0 } else { offset })
         })
@@ -174,7 +175,6 @@ impl Partition {
             let standing = Standing {
                 committed_offset: state.committed_offset(),
                 is_elected: state.role().is_elected,
-                is_leader: state.is_leader(),
                 is_replicated: state.role().is_replicated(),
                 is_closed: state.role().partition.is_closed(),
             };
@@ -231,6 +231,12 @@ impl Partition {
                 reached!("restart at the leader's start", _base.history.is_empty());
                 reached!("skip of evicted records", !_base.history.is_empty());
                 plan.damaged_from.and(Some(to))
+            }
+            Cut::Rewind(_) => {
+                tracing::warn!(%partition, from, to, "cutting committed records that a mirror's source lacks");
+                reached!("cut among evicted records");
+                // A full disk may have stopped it halfway.
+                state.damaged_from()
             }
             Cut::End { cause, .. } => {
                 match to < high_watermark && *cause != CutCause::Refetch {

@@ -8,12 +8,12 @@ use crate::log_dirs::DeletedFiles;
 use crate::partition::{
     BucketDuty, FlushScope, Partition, TierStatus, UploadPressure, UploadReach, UploadTerms,
 };
-use ottla_base::common::{LeaderEpoch, Offset, RetryBackoff};
+use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, RetryBackoff};
 use ottla_base::reached;
 use ottla_config::BucketMode;
 use ottla_metadata::{REMOTE_FEATURE, TXN_TOPIC};
 use ottla_remote::{BucketFormat, Manifest, ManifestChange, Stamp};
-use ottla_storage::{History, Log};
+use ottla_storage::{History, LocalBase, Log};
 
 const FLUSH_WAIT_MAX: Duration = Duration::from_secs(10);
 const FLUSH_POLL_MAX: Duration = Duration::from_millis(100);
@@ -63,6 +63,15 @@ pub(super) fn history_of(manifest: &Manifest) -> History {
     History { start_offset, end_offset, newest_ms: manifest.newest_ms() }
 }
 
+/// What a log needs in order to begin after this part of the bucket's records.
+pub(super) fn local_base(manifest: &Manifest, history: History) -> LocalBase {
+    let open = manifest.open_txns().iter().filter(|_| history.end_offset == manifest.end_offset);
+    let open = open.map(|it| {
+        (ProducerId(it.producer_id), ProducerEpoch(it.producer_epoch as i16), it.first_offset)
+    });
+    LocalBase::of_bucket(history, manifest.epochs(), open)
+}
+
 pub(super) fn continues(log: &Log, manifest: &Manifest) -> bool {
     log.continues(manifest.end_offset, manifest.last_epoch())
 }
@@ -102,6 +111,7 @@ impl Job<'_> {
         self.inherit_lag(change.landed()).await?;
         self.replace_backup_of_cut_mirror(&mut change).await?;
         self.follow_bucket_of_cut_mirror(change.landed()).await?;
+        self.undo_missed_cut(&mut change).await?;
         self.check_agreement(change.landed()).await?;
         self.adopt(change.landed()).await?;
         if let Urgency::Shutdown(_) = self.urgency {

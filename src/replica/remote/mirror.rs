@@ -1,22 +1,28 @@
 //! The leader of a closed mirror uploads like any other, but its source may take records back (D47).
 //!
 //! A tiered log has the bucket cut first, so the bucket never has what the log has given up, and wins as usual.
+//! Only if the topic is opened before the log has followed does the log win, because clients then write to it.
 //! A backed-up log waits for no store. Its backup is replaced afterwards, once the new one is whole.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
 use tokio::sync::oneshot;
 
-use super::job::{Job, Urgency, continues};
+use super::job::{Job, Urgency, continues, history_of, local_base};
 use super::{RemoteStorage, TierError};
 use crate::Replicas;
-use crate::partition::{BucketDuty, Truncation};
+use crate::partition::{BucketDuty, TierStatus, Truncation};
 use crate::replication::PendingTruncation;
+use ottla_base::common::Offset;
 use ottla_base::reached;
 use ottla_config::BucketMode;
+use ottla_protocol::batch::{batches, compute_crc};
 use ottla_remote::{Cleanup, Manifest, ManifestChange};
+use ottla_storage::Log;
 
 /// A cut that takes longer goes on without its caller.
 const CUT_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -51,7 +57,6 @@ impl RemoteStorage {
                 if let Err(error) = Box::pin(job.cut_bucket_and_log(cut)).await {
                     storage.report_failure(&log, &error);
                 }
-                storage.reconcile_after(log, Urgency::Routine).await;
                 drop((turn, done));
             });
             end.await
@@ -59,6 +64,24 @@ impl RemoteStorage {
         let clock = &self.env.clock;
         clock.timeout_at(clock.deadline_in(CUT_WAIT_MAX), cutting).await;
     }
+}
+
+/// The batches of a cut `segment` that are of the log's own past, and go on at the start of `offsets`.
+fn own_batches(log: &Log, segment: &Bytes, mut offsets: Range<Offset>) -> Bytes {
+    let mut own = BytesMut::new();
+    for (header, batch) in batches(segment).flatten() {
+        let is_next = header.base_offset <= offsets.start || !log.is_never_compacted();
+        if is_next
+            && !offsets.is_empty()
+            && (offsets.start..log.end_offset()).contains(&header.last_offset())
+            && log.epoch_for_offset(header.last_offset()) == Some(header.leader_epoch)
+            && compute_crc(&batch) == header.crc
+        {
+            own.extend_from_slice(&batch);
+            offsets.start = header.next_offset();
+        }
+    }
+    own.freeze()
 }
 
 impl Job<'_> {
@@ -89,24 +112,53 @@ impl Job<'_> {
             tracing::warn!(partition = %partition.name(), from, to, path, "records that a mirror's source lacks are set aside in the bucket");
         }
         if to.max(status.start_offset) < status.local_start {
-            reached!("cut among evicted records");
-            cut.truncation = Truncation::DivergedAt(to);
-            self.await_bucket().await?;
+            let mut history = history_of(change.landed());
+            history.start_offset = history.start_offset.max(status.start_offset);
+            cut.truncation = match history.start_offset < to {
+                true => Truncation::Rewind(local_base(change.landed(), history)),
+                false => Truncation::DivergedAt(to),
+            };
         }
         storage.follower.truncate(vec![cut]).await;
         Ok(())
     }
 
-    async fn await_bucket(&self) -> Result<(), TierError> {
-        let partition = self.log.partition.clone();
-        let change = self.storage.on_disk(partition.dir_index(), move || {
-            partition.await_bucket();
-            Ok(())
-        });
-        change.await
+    /// Has the bucket take back from `cut/` what this log has evicted and has not given up.
+    pub(super) async fn undo_missed_cut(
+        &self,
+        change: &mut ManifestChange<'_>,
+    ) -> Result<(), TierError> {
+        let Self { storage, log, .. } = self;
+        if !log.partition.has_mirror() || log.partition.is_closed() || !log.mode().is_tiered() {
+            return Ok(());
+        }
+        let TierStatus { start_offset, local_start, .. } = self.status().await?;
+        let manifest = change.landed().clone();
+        let from = manifest.end_offset.max(start_offset);
+        let is_continued = move |log: &mut Log, _| Ok(continues(log, &manifest));
+        if from >= local_start || !storage.with_log(log, is_continued).await? {
+            return Ok(());
+        }
+        self.flush(move |log| log.durable_until() >= start_offset).await?;
+        change.raise_start(start_offset).await?;
+        for key in log.folder.cut_segments(from..local_start).await? {
+            let _memory = storage.upload_memory.acquire_many(storage.chunk_bytes as u32).await;
+            let segment = log.folder.read_cut_segment(&key).await?;
+            let offsets = change.manifest().end_offset..local_start;
+            let own = storage.with_log(log, move |log, _| Ok(own_batches(log, &segment, offsets)));
+            change.take_back(own.await?).await?;
+        }
+        if change.manifest().end_offset < local_start {
+            change.abandon();
+            return Ok(());
+        }
+        change.commit().await?;
+        reached!("cut of the bucket undone");
+        tracing::warn!(partition = %log.partition.name(), from, to = local_start, "the topic was opened before a mirror's cut was complete, so the bucket takes the records back");
+        Ok(())
     }
 
-    /// A cut among evicted records empties the log, and a crash may come before it has skipped them again.
+    /// The log may have been cut without the bucket, while the topic was not tiered.
     pub(super) async fn follow_bucket_of_cut_mirror(
         &self,
         manifest: &Arc<Manifest>,
@@ -119,7 +171,12 @@ impl Job<'_> {
         let manifest = manifest.clone();
         let is_behind = storage.with_log(log, move |log, _| Ok(!continues(log, &manifest)));
         if is_behind.await? {
-            self.await_bucket().await?;
+            let partition = log.partition.clone();
+            let change = storage.on_disk(partition.dir_index(), move || {
+                partition.await_bucket();
+                Ok(())
+            });
+            change.await?;
             return Err(TierError::Postponed);
         }
         Ok(())
@@ -146,10 +203,14 @@ impl Job<'_> {
         }
         let bucket_end = manifest.end_offset;
         let start = self.storage.with_log(self.log, move |log, _| {
-            let is_replaced =
-                manifest.last_epoch().is_some_and(|it| log.lacks_epoch_of(bucket_end, it));
-            let is_cut = is_replaced || !continues(log, &manifest);
-            Ok((is_cut && !log.has_evicted_records()).then(|| log.start_offset()))
+            if log.has_evicted_records() {
+                return Ok(None);
+            }
+            let is_continued = match manifest.last_epoch() {
+                Some(epoch) => log.has_last_batch_of(bucket_end, epoch)?,
+                None => continues(log, &manifest),
+            };
+            Ok((!is_continued).then(|| log.start_offset()))
         });
         let Some(start_offset) = start.await? else { return Ok(()) };
         // The old backup stays until the new one is whole.

@@ -9,18 +9,18 @@ use bytes::Bytes;
 use tokio::sync::SemaphorePermit;
 
 use super::TierError;
-use super::job::{Job, continues, history_of};
+use super::job::{Job, continues, history_of, local_base};
 use super::stand_in::{LOSS_PAUSES, is_lost_object};
 use super::upload::CHUNKS_PER_SWAP_MAX;
 use crate::partition::{FetchPosition, LeaderRecords, Truncation};
 use crate::replication::PendingTruncation;
-use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use ottla_base::common::{LeaderEpoch, Offset, ProducerId};
 use ottla_base::reached;
 use ottla_config::BucketMode;
 use ottla_metadata::is_internal_topic;
 use ottla_protocol::batch::batches;
 use ottla_remote::{Chunk, Manifest, ManifestChange, RemoteError, Transaction, retry};
-use ottla_storage::{Completeness, History, LocalBase, Log, LogCopy, Reliance, Sequel};
+use ottla_storage::{Completeness, History, Log, LogCopy, Reliance, Sequel};
 
 /// Up to where `log` is known to have the same records as the bucket.
 fn common_end(log: &Log, manifest: &Manifest) -> Offset {
@@ -277,12 +277,7 @@ impl Job<'_> {
     }
 
     async fn skip_to(&self, history: History, manifest: &Manifest) -> Result<(), TierError> {
-        let open =
-            manifest.open_txns().iter().filter(|_| history.end_offset == manifest.end_offset);
-        let open = open.map(|it| {
-            (ProducerId(it.producer_id), ProducerEpoch(it.producer_epoch as i16), it.first_offset)
-        });
-        let base = LocalBase::of_bucket(history, manifest.epochs(), open);
+        let base = local_base(manifest, history);
         self.cut(self.position().await?, Truncation::Skip(base)).await
     }
 

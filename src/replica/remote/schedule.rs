@@ -162,7 +162,7 @@ impl RemoteStorage {
     }
 
     /// A cut ends the term of `log`, and the partition serves only after the jobs of the next ones.
-    pub(super) async fn reconcile_after(&self, mut log: Arc<RemoteLog>, urgency: Urgency) {
+    async fn reconcile_after(&self, mut log: Arc<RemoteLog>, urgency: Urgency) {
         for _ in 0..RECONCILING_TERMS_MAX {
             let Some(next) = self.next_reconciling_log(&log).await else { return };
             self.run_job(&next, urgency).await;

@@ -164,7 +164,7 @@ fn a_corrupt_start_is_damage() {
 }
 
 #[test]
-fn an_epoch_that_begins_after_a_gap_is_not_missing() {
+fn a_gap_does_not_pass_for_the_last_batch_of_a_copy() {
     let (_disk, mut log) = new_replica();
     let batch = batch(&[(NOW, "v")]);
     let header = batch.patched_header(9, LeaderEpoch(EPOCH.0 + 2), None);
@@ -174,8 +174,11 @@ fn an_epoch_that_begins_after_a_gap_is_not_missing() {
         NOW,
     )
     .unwrap();
-    assert!(!log.lacks_epoch_of(8, LeaderEpoch(EPOCH.0 + 2)));
-    assert!(log.lacks_epoch_of(8, LeaderEpoch(EPOCH.0 + 1)));
+    let has = |end_offset, step| log.has_last_batch_of(end_offset, LeaderEpoch(EPOCH.0 + step));
+    assert!(has(10, 2).unwrap());
+    for (end_offset, step) in [(8, 0), (8, 1), (8, 2), (10, 1), (11, 2)] {
+        assert!(!has(end_offset, step).unwrap(), "{end_offset} {step}");
+    }
 }
 
 #[test]

@@ -14,6 +14,8 @@ pub enum Cut {
     End { offset: Offset, cause: CutCause },
     /// Takes all records, which the source has deleted or evicted, and goes on where its segments begin.
     Skip(LocalBase),
+    /// Like `Skip`, back to a base among the evicted records. The local ones are kept as `Committed`.
+    Rewind(LocalBase),
 }
 
 /// Why records are cut, which decides what becomes of them.
@@ -47,7 +49,7 @@ impl Cut {
     pub fn end_offset(&self) -> Offset {
         match self {
             Self::End { offset, .. } => *offset,
-            Self::Skip(base) => base.history.end_offset,
+            Self::Skip(base) | Self::Rewind(base) => base.history.end_offset,
         }
     }
 }
@@ -80,10 +82,14 @@ impl Log {
                 return self.restart_at(offset, now_ms).map(|()| CutOutcome::Done);
             }
             Cut::End { cause, .. } if is_kept && self.starts_over(offset) => {
-                self.start_over(offset, *cause, now_ms)
+                self.start_over(offset, |log| log.set_aside_from(offset, *cause, now_ms))
             }
             Cut::End { cause, .. } => self.set_aside_from(offset, *cause, now_ms),
             Cut::Skip(base) => self.skip_to(base, now_ms),
+            Cut::Rewind(base) => self.start_over(self.start_offset, |log| {
+                log.set_aside_from(log.start_offset, CutCause::Committed, now_ms)?;
+                log.skip_to(base, now_ms)
+            }),
         };
         match result {
             Ok(()) => Ok(CutOutcome::Done),
@@ -102,13 +108,12 @@ impl Log {
     fn start_over(
         &mut self,
         offset: Offset,
-        cause: CutCause,
-        now_ms: i64,
+        steps: impl FnOnce(&mut Self) -> Result<(), DiskError>,
     ) -> Result<(), DiskError> {
-        let damaged_from = self.damaged_from();
+        let (damaged_from, end_offset) = (self.damaged_from(), self.end_offset);
         self.set_damaged_from(Some(offset.min(damaged_from.unwrap_or(offset))));
-        let result = self.set_aside_from(offset, cause, now_ms);
-        if result.as_ref().is_err_and(|error| !error.is_transient()) {
+        let result = steps(self);
+        if result.as_ref().is_err_and(|it| !it.is_transient() || self.end_offset != end_offset) {
             return result;
         }
         self.set_damaged_from(damaged_from);

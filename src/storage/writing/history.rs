@@ -154,11 +154,19 @@ impl Log {
         end_offset <= self.end_offset && has_epoch
     }
 
-    /// Whether the log has an earlier epoch where a copy ends, and nothing of the copy's `last_epoch`.
-    /// A mirror that was cut is like that, although [`Self::continues`] takes it for compacted.
-    pub fn lacks_epoch_of(&self, end_offset: Offset, last_epoch: LeaderEpoch) -> bool {
-        let is_known = self.end_offset_for_epoch(last_epoch).is_some_and(|it| it.0 == last_epoch);
-        !is_known && self.epoch_for_offset(end_offset - 1).is_some_and(|own| own < last_epoch)
+    /// Whether the log has the very batch that a copy ends with. A mirror that was cut may have a gap
+    /// there, which [`Self::continues`] takes for compaction's.
+    ///
+    /// # Errors
+    /// [`DiskError`] if the headers near `end_offset` cannot be read.
+    pub fn has_last_batch_of(
+        &self,
+        end_offset: Offset,
+        last_epoch: LeaderEpoch,
+    ) -> Result<bool, DiskError> {
+        Ok(end_offset <= self.end_offset
+            && self.epoch_for_offset(end_offset - 1) == Some(last_epoch)
+            && self.batches_end_below(end_offset)? == end_offset)
     }
 
     /// The transactions that begin below `offset`, and whose abort markers are local.

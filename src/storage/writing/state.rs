@@ -42,7 +42,7 @@ impl StateFile {
 }
 
 impl Log {
-    pub(crate) fn is_never_compacted(&self) -> bool {
+    pub fn is_never_compacted(&self) -> bool {
         self.state_file.state.is_never_compacted
     }
 

@@ -110,17 +110,75 @@ async fn a_follower_that_is_cut_among_its_evicted_records_does_not_lead_without_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sole_replica_that_is_cut_among_its_evicted_records_notes_that_it_lacks_them() {
+async fn a_leader_that_is_cut_among_its_evicted_records_needs_no_second_visit_to_the_store() {
     let it = closed(TieredSetup::default().start().await).await;
     it.copy("abcdefghijk", 11).await;
-    let partition = it.node.partition(0);
+    let (partition, truncation) = (it.node.partition(0), Truncation::DivergedAt(5));
     let position = partition.copy_position().unwrap().end;
-    partition.await_bucket();
-    while !partition.truncate(position, &Truncation::DivergedAt(5), NOW_MS).unwrap().is_done {
-        it.node.replicas.log_dirs.write_checkpoints_in(0);
+    it.node.replicas.cut_mirrors(vec![PendingTruncation { partition, position, truncation }]).await;
+    it.set_down(true);
+    let it = it.restart_after_kill(|_| {});
+    assert!(it.node.partition(0).snapshot().unwrap().is_leader);
+    assert_eq!(it.settle().await, [0, 5, 5]);
+}
+
+/// Cuts only the bucket, as an earlier leader has done of whom this replica has heard nothing.
+async fn miss_cut(it: &TieredNode, offset: Offset) {
+    let partition = it.node.partition(0);
+    let (position, truncation) =
+        (partition.copy_position().unwrap().end, Truncation::DivergedAt(offset));
+    it.setup.sim.set_full(true);
+    it.node.replicas.cut_mirrors(vec![PendingTruncation { partition, position, truncation }]).await;
+    it.setup.sim.set_full(false);
+    assert_eq!(it.in_bucket().await.end, offset);
+}
+
+fn opened_role(leader_epoch: i32) -> MetadataRecord {
+    let mut record = closed_role(leader_epoch, None);
+    if let MetadataRecord::Partition(it) = &mut record {
+        it.partition_epoch = leader_epoch;
+        it.mirror[0].opening_epoch = leader_epoch;
     }
-    let marks = partition.with_log(|log| (log.end_offset(), log.damaged_from()));
-    assert_eq!(marks.unwrap(), (0, Some(0)));
+    record
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_that_is_opened_between_the_cuts_of_its_bucket_and_its_log_keeps_its_records() {
+    let keys = "abcdefghijklmnopqrst";
+    for offsets in [&[0][..], &[1], &[10], &[16], &[12, 3]] {
+        let it = TieredSetup::default().start().await;
+        it.write(keys).await;
+        let mut it = closed(it).await;
+        it.settle().await;
+        for offset in offsets {
+            miss_cut(&it, *offset).await;
+        }
+        it.node.apply([opened_role(3)]);
+        it.write("vwxyz").await;
+        it.sleep(60).await;
+        let expected = format!("{keys}vwxyz");
+        assert_eq!([it.read(0).await, it.read_bucket().await], [&*expected; 2]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_records_that_the_bucket_takes_back_keep_their_aborts() {
+    let it = TieredSetup::default().start().await;
+    it.begin_txn(7).await;
+    it.fill(3).await;
+    it.begin_txn(8).await;
+    it.abort_txn(8).await;
+    it.abort_txn(7).await;
+    it.fill(9).await;
+    it.settle().await;
+    let mut it = closed(it).await;
+    miss_cut(&it, 2).await;
+    it.node.apply([opened_role(3)]);
+    assert!(it.settle().await[1] > 7);
+    assert_eq!(it.aborted_producers_at(0).await, [7]);
+    let mut aborted = it.aborted_producers_at(4).await;
+    aborted.sort();
+    assert_eq!(aborted, [7, 8]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -218,6 +276,19 @@ async fn the_backup_of_a_cut_mirror_stays_until_the_copy_has_caught_up() {
     it.copy("y", 3).await;
     it.sleep(60).await;
     assert_eq!(it.read_bucket().await, "axy");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_gap_does_not_hide_the_cut_from_the_backup() {
+    let it = closed(setup("delete").start().await).await;
+    it.copy("abcde", 5).await;
+    it.sleep(60).await;
+    it.set_down(true);
+    assert_eq!(it.cut_at(2).await, 2);
+    it.copy_batch(|_| key_batch(b'x')(7), 8).await;
+    it.set_down(false);
+    it.sleep(60).await;
+    assert_eq!(it.read_bucket().await, "abx");
 }
 
 #[tokio::test(start_paused = true)]

@@ -99,6 +99,24 @@ fn a_log_that_starts_over_is_whole_or_empty_or_knows_that_it_is_neither() {
 }
 
 #[test]
+fn a_log_that_is_rewound_is_whole_or_at_its_base_or_knows_that_it_is_neither() {
+    sweep_faults(|case| {
+        let mut it = Subject::new();
+        evict(&mut it, 6).unwrap();
+        let history = History { end_offset: 2, ..EMPTY_BUCKET };
+        let base = LocalBase::of_bucket(history, [(epoch_at(0), 0)].into_iter(), [].into_iter());
+        case.begin(&it.disk.sim);
+        let result = make(&mut it, &Cut::Rewind(base));
+        case.end(&it.disk.sim);
+        case.restart(&it.disk.sim);
+        let (_dir, log) = it.disk.reopen(None);
+        let state = (log.start_offset()..log.end_offset(), log.damaged_from());
+        assert!(matches!(state.0.end, 2 | 8) || state.1.is_some(), "{state:?}");
+        assert!(result.is_err() || state == (0..2, None), "{state:?}");
+    });
+}
+
+#[test]
 fn a_refetch_stays_the_same_cut_while_it_waits_for_its_checkpoint() {
     let mut log = Subject::new().log;
     log.advance_start_offset(1).unwrap();

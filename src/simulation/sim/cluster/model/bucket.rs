@@ -109,6 +109,19 @@ impl PartitionModel {
         open.map_or(end, |it| it.batch.header.base_offset)
     }
 
+    /// Where the bucket ended before a mirror's cuts, if nothing has been uploaded since.
+    pub(super) fn uncut_bucket_end(&self) -> Offset {
+        let ends = self.bucket_states.iter().rev().filter(|it| !it.manifest.is_empty());
+        let mut uncut_end = 0;
+        for end in ends.map(|it| it.manifest.end_offset) {
+            if end < uncut_end {
+                break;
+            }
+            uncut_end = end;
+        }
+        uncut_end
+    }
+
     pub(super) fn check_bucket(&mut self, copy: BucketCopy, wall_ms: i64) {
         let Manifest { start_offset, end_offset, version, stamp, .. } = copy.manifest;
         let before = self.bucket.as_ref().map(|it| it.manifest.clone()).unwrap_or_default();

@@ -300,8 +300,10 @@ impl PartitionModel {
             let cut = self.permitted_loss().filter(|it| it.cause == Cause::SourceCut);
             let stale_from =
                 cut.map(|it| it.from).into_iter().chain(self.replicas[&node].stale_from);
+            // After an opening, the bucket takes the records back, which the end of the run checks.
             let is_cut = self.registration.mirror.is_some()
-                && stale_from.min().is_some_and(|it| it <= evicted.start);
+                && (stale_from.min().is_some_and(|it| it <= evicted.start)
+                    || evicted.end <= self.uncut_bucket_end());
             assert!(
                 is_cut || evicted.into_iter().all(|offset| self.is_in_hole(offset)),
                 "broker {node} has evicted records that the bucket lacks\n{self}"
