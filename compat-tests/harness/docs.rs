@@ -1,5 +1,5 @@
-//! Tests that keep the generated sections of `docs/reference/compatibility.md` current. Run them with
-//! `UPDATE_DOCS=1` to rewrite the sections.
+//! Tests that keep the generated sections of [`PAGE`] and [`OTHER_SUITES_PAGE`] current. Run them
+//! with `UPDATE_DOCS=1` to rewrite the sections.
 
 use crate::context::{RunContext, Tier};
 use crate::results::Results;
@@ -12,6 +12,7 @@ use ottla_protocol::api::{ApiKey, ListenerScope, supported_apis};
 use std::collections::BTreeMap;
 
 const PAGE: &str = "docs/reference/compatibility.md";
+const OTHER_SUITES_PAGE: &str = "compat-tests/results.md";
 const RESULT_COLUMNS: &str = "Suite | Runs in | Passed on Kafka | On Ottla | Commit";
 
 /// A row of a table: a suite and the software that it tests.
@@ -251,7 +252,7 @@ fn compatibility_page_is_current() {
     assert_current(PAGE, "frameworks", &catalog.results_table(FRAMEWORKS_AND_TOOLS));
     assert_current(PAGE, "tools", &catalog.results_table(TOOLS_AND_CONTAINERS));
     assert_current(PAGE, "kafka-tests", &catalog.results_table(KAFKA_TESTS));
-    assert_current(PAGE, "other-suites", &catalog.other_suites_table());
+    assert_current(OTHER_SUITES_PAGE, "other-suites", &catalog.other_suites_table());
     assert_current(PAGE, "excuses", &catalog.excuses_table());
 }
 
