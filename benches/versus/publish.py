@@ -4,6 +4,7 @@
 The page has several runs, which are kept in docs/internals/performance. RESULTS replaces the one whose rows it has."""
 
 import re
+import statistics
 import sys
 from collections.abc import Collection
 from functools import partial
@@ -11,7 +12,7 @@ from pathlib import Path
 
 import charts
 import sizing
-from results import Results, markdown, number, ratio_cell
+from results import Results, markdown, number, ratio_cell, title
 from rows import PERCENTILES
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -57,6 +58,7 @@ LATENCY_PANELS = {
     "busy-disk": "busy disk",
     "cold-disk": "busy disk with cold reads",
 }
+MACHINE = re.compile(r"(?P<cores>.+?) of an? (?P<processor>.+) with (?P<rest>.+)")
 # These figures are within the noise, or tell a user nothing.
 UNPUBLISHED = re.compile(r"idle memory above|restore, new disk|without the bare decompression|/\?|without the registry")
 # A chart has the first figure of each row of these tables, if that is in CPU-s/GB.
@@ -74,7 +76,6 @@ HEADLINES = {
     "replicated-latency": "three nodes and replicas: from Produce to its response, median",
 }
 
-
 def headlines(results: Results) -> str:
     table = [["", f"Apache Kafka {results.conditions['kafka']}", "Ottla"]]
     for row_name, label in HEADLINES.items():
@@ -86,12 +87,10 @@ def headlines(results: Results) -> str:
             table[-1].append(row.reason_for_gap(broker) if median is None else f"{number(median)} {line['unit']}")
     return markdown(table)
 
-
 def first_figure(results: Results, broker: str, row_name: str, ending: str = "") -> float:
     """With an `ending`, it is the figure whose name adds that to the first's."""
     row = results.rows[row_name]
     return row.median(next(iter(row.lines)) + ending, broker) or sys.exit(f"the row {row_name} lacks the broker {broker}")
-
 
 def opening_figures(results: Results) -> dict[str, str]:
     """The figures of README's first sentences."""
@@ -102,7 +101,6 @@ def opening_figures(results: Results) -> dict[str, str]:
         figures[f"{broker}-idle"] = f"{mib:.0f} MiB"
     return figures
 
-
 def chart(results: Results, heading: str, tables: list[str]) -> str:
     groups = {}
     for row in (results.rows[name] for table in tables for name in TABLES[table]):
@@ -110,7 +108,6 @@ def chart(results: Results, heading: str, tables: list[str]) -> str:
         if line["unit"] == "CPU-s/GB":
             groups[name] = {broker: row.median(name, broker) for broker in charts.COLORS}
     return charts.draw_bars(heading, groups)
-
 
 def filled(path: Path, contents: dict[str, str]) -> str:
     text = path.read_text()
@@ -121,14 +118,12 @@ def filled(path: Path, contents: dict[str, str]) -> str:
         text = text[: match.start(1)] + (f"\n\n{content}\n\n" if "\n" in content else content) + text[match.end(1) :]
     return text
 
-
 def latency_chart(results: Results) -> str:
     panels = {}
     for name, caption in LATENCY_PANELS.items():
         brokers = filter(results.rows[name].is_valid, ["kafka", "ottla"])
         panels[caption] = {broker: [first_figure(results, broker, name, f", {at}") for at in PERCENTILES] for broker in brokers}
     return charts.draw_curves("One node: end-to-end latency by percentile, in ms (less is better)", PERCENTILES, panels)
-
 
 def production_table(results: Results, rows: dict[str, list[str]]) -> str:
     table = [["", "unit", "Kafka", "Ottla", "Ottla ÷ Kafka"]]
@@ -140,13 +135,30 @@ def production_table(results: Results, rows: dict[str, list[str]]) -> str:
             table.append([name, row.lines[name]["unit"], *cells, ratio_cell(ratio)])
     return markdown(table)
 
+def describe_runs(runs: dict[str, Results]) -> str:
+    """Says once what the runs have in common, and gives each a row for the rest."""
+    machines, software = set(), set()
+    table = [["samples", "date", "processor", "binary", "runs of a load", "other work"]]
+    for name, run in runs.items():
+        facts = run.conditions
+        machine = MACHINE.fullmatch(facts["machine"]) or sys.exit(f"{run.path} names no processor")
+        machines.add(f"{machine['cores']}, {machine['rest']}")
+        software.add(f"Apache Kafka {facts['kafka']} on {facts['java']}, and librdkafka {facts['librdkafka']}")
+        binaries = "; ".join(f"{title(broker)}: `{identity}`" for broker, identity in facts["binaries"].items())
+        lines = [line for row in run.rows.values() for line in row.lines.values()]
+        count = min(facts["runs"], max(len(samples) for line in lines for samples in line["values"].values()))
+        repeats = ("1" if count == 1 else f"up to {count}") + (f", at {facts['scale']:g} times its size" if facts["scale"] != 1 else "")
+        shares = [share for row in run.rows.values() for share in row.others()]
+        others = f"{statistics.mean(shares) * 100:.0f} %" if shares else "–"
+        table.append([f"[{name}](performance/{name}.jsonl)", facts["date"], machine["processor"], binaries, repeats, others])
+    common = f"The machine has {', or '.join(sorted(machines))}.\nThe other software is {', or '.join(sorted(software))}."
+    return f"{common}\n\n{markdown(table)}"
 
 def chosen_run(given: Results | None, kept_name: str, rows: Collection[str]) -> Results:
     results = given if given and given.rows.keys() & rows else Results.load(FOLDER / kept_name)
     if missing := [row for row in rows if row not in results.rows or results.rows[row].failures or not results.rows[row].lines]:
         sys.exit(f"these rows failed or were not run: {', '.join(missing)}\nrepeat the run's command with --resume")
     return results
-
 
 def main(source: str | None = None) -> None:
     given = Results.load(Path(source)) if source else None
@@ -174,10 +186,10 @@ def main(source: str | None = None) -> None:
     tables["distance"] = side_runs["distance"].table(DISTANCE_ROWS)
     tables["flushes"] = production_table(side_runs["distance"], FLUSH_ROWS)
     tables["tiering"] = side_runs["tiering"].table(TIERING_ROWS)
-    tables |= {f"{name}-conditions": run.describe() for name, run in side_runs.items()}
+    tables["runs"] = describe_runs({"results": results, "production": production, **side_runs})
     size_table = sizing.table(first_figure(production, "ottla", "sustained", ": processor"), partial(first_figure, results, "ottla"))
     files = {
-        page: filled(page, {"production-conditions": production.describe(), "conditions": results.describe(), **tables}),
+        page: filled(page, tables),
         sizes: filled(sizes, {"sizes": size_table}),
         FOLDER / "production.jsonl": production.path.read_text(),
         **{FOLDER / f"{name}.jsonl": run.path.read_text() for name, run in side_runs.items()},
@@ -189,7 +201,6 @@ def main(source: str | None = None) -> None:
     FOLDER.mkdir(exist_ok=True)
     for path, content in files.items():
         path.write_text(content)
-
 
 if __name__ == "__main__":
     main(*sys.argv[1:]) if len(sys.argv) <= 2 and "--help" not in sys.argv else sys.exit(__doc__)
