@@ -1,0 +1,1 @@
+. "$COMPAT_TESTS/manual/pages/guides-test-failures.sh"
