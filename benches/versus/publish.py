@@ -76,6 +76,7 @@ HEADLINES = {
     "replicated-latency": "three nodes and replicas: from Produce to its response, median",
 }
 
+
 def headlines(results: Results) -> str:
     table = [["", f"Apache Kafka {results.conditions['kafka']}", "Ottla"]]
     for row_name, label in HEADLINES.items():
@@ -87,10 +88,12 @@ def headlines(results: Results) -> str:
             table[-1].append(row.reason_for_gap(broker) if median is None else f"{number(median)} {line['unit']}")
     return markdown(table)
 
+
 def first_figure(results: Results, broker: str, row_name: str, ending: str = "") -> float:
     """With an `ending`, it is the figure whose name adds that to the first's."""
     row = results.rows[row_name]
     return row.median(next(iter(row.lines)) + ending, broker) or sys.exit(f"the row {row_name} lacks the broker {broker}")
+
 
 def opening_figures(results: Results) -> dict[str, str]:
     """The figures of README's first sentences."""
@@ -101,6 +104,7 @@ def opening_figures(results: Results) -> dict[str, str]:
         figures[f"{broker}-idle"] = f"{mib:.0f} MiB"
     return figures
 
+
 def chart(results: Results, heading: str, tables: list[str]) -> str:
     groups = {}
     for row in (results.rows[name] for table in tables for name in TABLES[table]):
@@ -108,6 +112,7 @@ def chart(results: Results, heading: str, tables: list[str]) -> str:
         if line["unit"] == "CPU-s/GB":
             groups[name] = {broker: row.median(name, broker) for broker in charts.COLORS}
     return charts.draw_bars(heading, groups)
+
 
 def filled(path: Path, contents: dict[str, str]) -> str:
     text = path.read_text()
@@ -118,12 +123,14 @@ def filled(path: Path, contents: dict[str, str]) -> str:
         text = text[: match.start(1)] + (f"\n\n{content}\n\n" if "\n" in content else content) + text[match.end(1) :]
     return text
 
+
 def latency_chart(results: Results) -> str:
     panels = {}
     for name, caption in LATENCY_PANELS.items():
         brokers = filter(results.rows[name].is_valid, ["kafka", "ottla"])
         panels[caption] = {broker: [first_figure(results, broker, name, f", {at}") for at in PERCENTILES] for broker in brokers}
     return charts.draw_curves("One node: end-to-end latency by percentile, in ms (less is better)", PERCENTILES, panels)
+
 
 def production_table(results: Results, rows: dict[str, list[str]]) -> str:
     table = [["", "unit", "Kafka", "Ottla", "Ottla ÷ Kafka"]]
@@ -134,6 +141,7 @@ def production_table(results: Results, rows: dict[str, list[str]]) -> str:
             cells = (row.cell(name, broker) for broker in ("kafka", "ottla"))
             table.append([name, row.lines[name]["unit"], *cells, ratio_cell(ratio)])
     return markdown(table)
+
 
 def describe_runs(runs: dict[str, Results]) -> str:
     """Says once what the runs have in common, and gives each a row for the rest."""
@@ -154,11 +162,13 @@ def describe_runs(runs: dict[str, Results]) -> str:
     common = f"The machine has {', or '.join(sorted(machines))}.\nThe other software is {', or '.join(sorted(software))}."
     return f"{common}\n\n{markdown(table)}"
 
+
 def chosen_run(given: Results | None, kept_name: str, rows: Collection[str]) -> Results:
     results = given if given and given.rows.keys() & rows else Results.load(FOLDER / kept_name)
     if missing := [row for row in rows if row not in results.rows or results.rows[row].failures or not results.rows[row].lines]:
         sys.exit(f"these rows failed or were not run: {', '.join(missing)}\nrepeat the run's command with --resume")
     return results
+
 
 def main(source: str | None = None) -> None:
     given = Results.load(Path(source)) if source else None
@@ -201,6 +211,7 @@ def main(source: str | None = None) -> None:
     FOLDER.mkdir(exist_ok=True)
     for path, content in files.items():
         path.write_text(content)
+
 
 if __name__ == "__main__":
     main(*sys.argv[1:]) if len(sys.argv) <= 2 and "--help" not in sys.argv else sys.exit(__doc__)
