@@ -1,6 +1,12 @@
 # docs/operate/kubernetes.md explains these values.
 image: ottla:latest
+imagePullPolicy: IfNotPresent
 imagePullSecrets: []
+
+# The objects have the release's name. As a dependency they are RELEASE-ottla, with any alias or nameOverride in place of `ottla`.
+# These cannot change later.
+nameOverride: ""
+fullnameOverride: ""
 
 # The number of pods. Each is a broker, and its index is its node id.
 brokers: 3
@@ -21,6 +27,8 @@ settings: {}
 storage:
   size: 10Gi
   className: ""
+  labels: {}
+  annotations: {}
   # The data ends with the pod. This is only for a single node.
   ephemeral: false
 
@@ -30,7 +38,21 @@ rackLabel: ""
 onePodPerMachine: true
 # A new pod has a new address, and DNS and then a JVM each keep the old one for 30 s. A rollout waits this long for each pod.
 startupDelaySeconds: 60
+# An unready pod blocks the eviction of all others. With IfHealthyBudget, two unready pods also block each other.
+podDisruptionBudget:
+  enabled: true
+  unhealthyPodEvictionPolicy: AlwaysAllow
 
+# The Job that checks the settings before each change, and retires brokers before a scale-down.
+hook:
+  enabled: true
+  annotations: {}
+  podAnnotations: {}
+  podLabels: {}
+  # By default it requests little, and has the nodes' limits.
+  resources: {}
+
+# Each existingSecret may arrive with the release, and may be a template such as "{{ .Release.Name }}-tls".
 tls:
   # A Secret with tls.crt, tls.key and ca.crt.
   existingSecret: ""
@@ -47,6 +69,8 @@ external:
   # With NodePort, a broker's port is this plus its id. Load balancers use 9094.
   firstNodePort: 30092
   allowWithoutSasl: false
+  loadBalancerClass: ""
+  loadBalancerSourceRanges: []
 
 monitoring:
   # This and the alerts need the Prometheus Operator.
@@ -65,10 +89,31 @@ tieredStorage:
   # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   existingSecret: ""
 
-# These go to Kubernetes as they are.
+# The labels are for all objects and pods, and the annotations for all objects.
+commonLabels: {}
+commonAnnotations: {}
+serviceAnnotations: {}
+serviceAccountAnnotations: {}
+# An existing account for the nodes, in place of the chart's own.
+serviceAccountName: ""
+# More objects for the release, such as a NetworkPolicy or a Certificate. They may contain templates.
+extraObjects: []
+
+# These go to the nodes' pods as they are.
+podAnnotations: {}
+# onePodPerMachine and rackLabel add their rules to these two. The hook gets only the nodeAffinity.
+affinity: {}
+# A constraint without a labelSelector counts this cluster's pods.
+topologySpreadConstraints: []
+initContainers: []
+sidecars: []
+terminationGracePeriodSeconds: 120
 resources:
   requests: { cpu: 500m, memory: 1Gi }
   limits: { memory: 1Gi }
+
+# These go to the hook's pod too.
+podLabels: {}
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 1000
@@ -76,10 +121,16 @@ podSecurityContext:
   fsGroup: 1000
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: { type: RuntimeDefault }
+# This is merged into a read-only root file system without capabilities or privilege escalation.
+containerSecurityContext: {}
 env: []
+envFrom: []
 volumes: []
 volumeMounts: []
 nodeSelector: {}
 tolerations: []
-podAnnotations: {}
-serviceAccountAnnotations: {}
+priorityClassName: ""
+runtimeClassName: ""
+schedulerName: ""
+dnsConfig: {}
+hostAliases: []

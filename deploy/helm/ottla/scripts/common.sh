@@ -1,4 +1,4 @@
-# The beginning of node.sh and hook.sh. It derives the settings that differ between nodes, and writes those of the tools.
+# The beginning of node.sh and hook.sh. It derives the settings that differ between nodes, and can write those of the tools.
 set -eu -o pipefail
 fail() { echo "error: $*" >&2; exit 1; }
 
@@ -7,12 +7,14 @@ kubernetes() { # kubernetes PATH [CURL_OPTION]...
   curl -sS --max-time 30 --retry 3 --cacert $account/ca.crt --header "Authorization: Bearer $(< $account/token)" \
     "https://kubernetes.default.svc/$1?pretty=true" "${@:2}"
 }
-# The image has no jq. This prints the first value of a key in Kubernetes' indented JSON.
-field() { grep -m1 -oP "^ *\"\Q$1\E\": \"?\K[^\",]+" <<< "$2"; }
+# The image has no jq. This prints the first value of a key in Kubernetes' indented JSON. The depth tells a field from a label.
+field() { # field DEPTH KEY JSON
+  grep -m1 -oP "^(  ){$1}\"\Q$2\E\": \"?\K[^\",]+" <<< "$3"
+}
 
 # The hook has no index, and checks the settings of the first node.
 id=${POD_INDEX:-0}
-host=$RELEASE-$id.$RELEASE.$NAMESPACE.svc
+host=$FULL_NAME-$id.$FULL_NAME.$NAMESPACE.svc
 export KAFKA_NODE_ID=$id KAFKA_PROCESS_ROLES=broker KAFKA_LISTENERS=CLIENT://:9092,BROKER://:9091
 export KAFKA_ADVERTISED_LISTENERS=CLIENT://$host:9092,BROKER://$host:9091
 if ((id < CONTROLLERS)); then
@@ -28,7 +30,7 @@ write_key_store() {
   awk 1 /etc/ottla/tls/tls.key /etc/ottla/tls/tls.crt > /tmp/next.pem || return
   cmp -s /tmp/next.pem /tmp/node.pem || mv /tmp/next.pem /tmp/node.pem
 }
-{
+write_client_settings() {
   echo "security.protocol=$PROTOCOL"
   if [[ $PROTOCOL == *SSL ]]; then
     for key in tls.key tls.crt ca.crt; do [ -s /etc/ottla/tls/$key ] || fail "tls.existingSecret has no $key"; done

@@ -1,15 +1,38 @@
 # As process 1, bash would ignore the SIGTERM by which the next upgrade ends this one.
 trap 'exit 1' TERM
-ottla "$@" --print-config > /dev/null
+
+# Secrets and ConfigMaps may arrive with the release, which is after this hook.
+missing=()
+for name in $AWAITED_VARIABLES; do [ -v "$name" ] || missing+=("$name"); done
+while read -r folder; do [ ! -d "$folder" ] || [ -n "$(ls "$folder")" ] || missing+=("$folder"); done <<< "$AWAITED_FOLDERS"
+if [[ $PROTOCOL == *SSL && -z $(ls /etc/ottla/tls) || $PROTOCOL == SASL* && ! -v OTTLA_SASL ]]; then
+  echo "warning: the Secret for TLS or SASL does not exist yet, so this hook cannot reach the brokers" >&2
+  [[ $PROTOCOL != SASL* ]] || export OTTLA_SASL=${OTTLA_SASL:-placeholder:placeholder}
+else
+  write_client_settings
+fi
+if ! ottla "$@" --print-config > /dev/null; then
+  ((${#missing[@]} > 0)) || exit 1
+  echo "warning: the settings cannot be checked without ${missing[*]}" >&2
+fi
+
+# This is "ottla.hasReleaseName" of the templates, which `helm template` cannot answer.
+if [ -n "$CHART" ]; then
+  service=$(kubernetes "api/v1/namespaces/$NAMESPACE/services/$RELEASE")
+  if [[ $(field 3 app.kubernetes.io/name "$service") == ottla && $(field 2 publishNotReadyAddresses "$service") == true &&
+    $(field 3 ottla/chart "$service" || echo "$CHART") == "$CHART" ]]; then
+    fail "this cluster is installed as $RELEASE; set fullnameOverride=$RELEASE, or it would start again on empty volumes"
+  fi
+fi
 
 # A rollback runs the hook as it was rendered long ago, so this asks for the present state only when it runs.
-path=apis/apps/v1/namespaces/$NAMESPACE/statefulsets/$RELEASE
+path=apis/apps/v1/namespaces/$NAMESPACE/statefulsets/$FULL_NAME
 state=$(kubernetes "$path")
-[ "$(field code "$state")" != 404 ] || exit 0
-controllers=$(field ottla/controllers "$state") || fail "cannot read the StatefulSet: $state"
+[ "$(field 1 code "$state")" != 404 ] || exit 0
+controllers=$(field 4 ottla/controllers "$state") || fail "cannot read the StatefulSet: $state"
 ((controllers == CONTROLLERS)) || fail "controllers cannot change from $controllers to $CONTROLLERS"
 # These two differ after a `kubectl scale`.
-present=$({ field replicas "$state"; field ottla/brokers "$state"; } | sort -n | tail -1)
+present=$({ field 2 replicas "$state"; field 3 ottla/brokers "$state"; } | sort -n | tail -1)
 
 approve() {
   kubernetes "$path" --fail --output /dev/null --request PATCH --header 'Content-Type: application/merge-patch+json' \
@@ -37,4 +60,4 @@ if ((${#nodes[@]} > 0)); then
   "${retire[@]}" "${nodes[@]}" $RETIRE_ARGUMENTS --execute &
   wait $!
 fi
-approve "$BROKERS after generation $(field generation "$state")"
+approve "$BROKERS after generation $(field 2 generation "$state")"

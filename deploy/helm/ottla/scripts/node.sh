@@ -1,6 +1,7 @@
+write_client_settings
 if [ -n "$RACK_LABEL" ]; then
   # The file outlives the container, which can then restart while Kubernetes' API is down.
-  [ -s /tmp/rack ] || field "$RACK_LABEL" "$(kubernetes "api/v1/nodes/$MACHINE" --fail)" > /tmp/rack ||
+  [ -s /tmp/rack ] || field 3 "$RACK_LABEL" "$(kubernetes "api/v1/nodes/$MACHINE" --fail)" > /tmp/rack ||
     fail "cannot read the label $RACK_LABEL of $MACHINE"
   export KAFKA_BROKER_RACK=$(< /tmp/rack)
 fi

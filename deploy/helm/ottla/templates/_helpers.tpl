@@ -1,17 +1,12 @@
-{{- define "ottla.labels" -}}
-app.kubernetes.io/name: ottla, app.kubernetes.io/instance: {{ quote .Release.Name }}
-{{- end }}
-
-{{- define "ottla.metadata" -}}
-namespace: {{ quote .Release.Namespace }}, labels: { {{ include "ottla.labels" . }} }
-{{- end }}
+{{/* `helm upgrade --reuse-values` ignores values.yaml, so every value that is newer than 0.4.0 may be missing. */}}
 
 {{- define "ottla.protocol" -}}
 {{ if .Values.sasl.existingSecret }}SASL_{{ end }}{{ if .Values.tls.existingSecret }}SSL{{ else }}PLAINTEXT{{ end }}
 {{- end }}
 
 {{- define "ottla.voters" -}}
-{{ range until (int .Values.controllers) }}{{ if . }},{{ end }}{{ . }}@{{ $.Release.Name }}-{{ . }}.{{ $.Release.Name }}.{{ $.Release.Namespace }}.svc:9093{{ end }}
+{{- $name := include "ottla.fullname" . -}}
+{{ range until (int .Values.controllers) }}{{ if . }},{{ end }}{{ . }}@{{ $name }}-{{ . }}.{{ $name }}.{{ $.Release.Namespace }}.svc:9093{{ end }}
 {{- end }}
 
 {{/* The settings that all nodes share. None depends on `brokers`, so scaling restarts no pod. */}}
@@ -39,30 +34,35 @@ listener.name.controller.ssl.client.auth: required
 {{- end }}
 {{- end }}
 
-{{/* What the pods of the nodes and of the hook share. It ends in the list of volumes. */}}
+{{/* What the pods of the nodes and of the hook share. */}}
 {{- define "ottla.pod" -}}
 # The variables that Kubernetes derives from a Service named kafka or ottla would be read as settings.
 enableServiceLinks: false
-imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
+{{- range $key := list "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" "runtimeClassName" "schedulerName" "dnsConfig" "hostAliases" }}
+{{- with get $.Values $key }}
+{{ $key }}: {{ toJson . }}
+{{- end }}
+{{- end }}
 securityContext: {{ toJson .Values.podSecurityContext }}
-nodeSelector: {{ toJson .Values.nodeSelector }}
-tolerations: {{ toJson .Values.tolerations }}
-volumes:
-  - { name: tmp, emptyDir: { medium: Memory } }
-  {{- with .Values.tls.existingSecret }}
-  - { name: tls, secret: { secretName: {{ quote . }} } }
-  {{- end }}
-  {{- range .Values.volumes }}
-  - {{ toJson . }}
-  {{- end }}
 {{- end }}
 
-{{/* What their containers share. It ends in the list of variables. */}}
+{{- define "ottla.volumes" -}}
+- { name: tmp, emptyDir: { medium: Memory } }
+{{- with .Values.tls.existingSecret }}
+- { name: tls, secret: { secretName: {{ tpl . $ | quote }} } }
+{{- end }}
+{{- range .Values.volumes }}
+- {{ toJson . }}
+{{- end }}
+{{- end }}
+
+{{/* What their containers share, except for the variables. */}}
 {{- define "ottla.container" -}}
 image: {{ quote .Values.image }}
-imagePullPolicy: IfNotPresent
+imagePullPolicy: {{ .Values.imagePullPolicy | default "IfNotPresent" }}
 terminationMessagePolicy: FallbackToLogsOnError
-securityContext: { readOnlyRootFilesystem: true, allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
+{{- $restricted := dict "readOnlyRootFilesystem" true "allowPrivilegeEscalation" false "capabilities" (dict "drop" (list "ALL")) }}
+securityContext: {{ mergeOverwrite $restricted (.Values.containerSecurityContext | default dict) | toJson }}
 args:
   {{- $defaults := dict "default.replication.factor" (min 3 .Values.controllers) "min.insync.replicas" (min 2 .Values.controllers) }}
   {{- range $key, $value := mergeOverwrite $defaults .Values.settings (include "ottla.settings" . | fromYaml) }}
@@ -78,22 +78,36 @@ volumeMounts:
   {{- range .Values.volumeMounts }}
   - {{ toJson . }}
   {{- end }}
-env:
-  - { name: RELEASE, value: {{ quote .Release.Name }} }
-  - { name: NAMESPACE, value: {{ quote .Release.Namespace }} }
-  - { name: CONTROLLERS, value: {{ quote .Values.controllers }} }
-  - { name: PROTOCOL, value: {{ include "ottla.protocol" . }} }
-  - { name: EXTERNAL_TYPE, value: {{ quote .Values.external.type }} }
-  - { name: EXTERNAL_HOST, value: {{ quote .Values.external.host }} }
-  - { name: FIRST_NODE_PORT, value: {{ quote .Values.external.firstNodePort }} }
-  {{- with .Values.sasl.existingSecret }}
-  - { name: OTTLA_SASL, valueFrom: { secretKeyRef: { name: {{ quote . }}, key: users } } }
+{{- end }}
+
+{{- define "ottla.env" -}}
+- { name: RELEASE, value: {{ quote .Release.Name }} }
+- { name: FULL_NAME, value: {{ include "ottla.fullname" . | quote }} }
+- { name: NAMESPACE, value: {{ quote .Release.Namespace }} }
+- { name: CONTROLLERS, value: {{ quote .Values.controllers }} }
+- { name: PROTOCOL, value: {{ include "ottla.protocol" . }} }
+- { name: EXTERNAL_TYPE, value: {{ quote .Values.external.type }} }
+- { name: EXTERNAL_HOST, value: {{ quote .Values.external.host }} }
+- { name: FIRST_NODE_PORT, value: {{ quote .Values.external.firstNodePort }} }
+{{- with .Values.sasl.existingSecret }}
+- { name: OTTLA_SASL, valueFrom: { secretKeyRef: { name: {{ tpl . $ | quote }}, key: users } } }
+{{- end }}
+{{- with .Values.tieredStorage.existingSecret }}
+- { name: AWS_ACCESS_KEY_ID, valueFrom: { secretKeyRef: { name: {{ tpl . $ | quote }}, key: AWS_ACCESS_KEY_ID } } }
+- { name: AWS_SECRET_ACCESS_KEY, valueFrom: { secretKeyRef: { name: {{ tpl . $ | quote }}, key: AWS_SECRET_ACCESS_KEY } } }
+{{- end }}
+{{- range .Values.env }}
+- {{ toJson . }}
+{{- end }}
+{{- end }}
+
+{{/* Marks each reference to a Secret or ConfigMap in a list or dictionary as optional, in place. */}}
+{{- define "ottla.makeOptional" -}}
+{{- range $key, $value := . }}
+  {{- if has $key (list "secret" "configMap" "secretRef" "configMapRef" "secretKeyRef" "configMapKeyRef") }}
+    {{- $_ := set $value "optional" true }}
+  {{- else if or (kindIs "int" $key) (has $key (list "valueFrom" "projected" "sources")) }}
+    {{- include "ottla.makeOptional" $value }}
   {{- end }}
-  {{- with .Values.tieredStorage.existingSecret }}
-  - { name: AWS_ACCESS_KEY_ID, valueFrom: { secretKeyRef: { name: {{ quote . }}, key: AWS_ACCESS_KEY_ID } } }
-  - { name: AWS_SECRET_ACCESS_KEY, valueFrom: { secretKeyRef: { name: {{ quote . }}, key: AWS_SECRET_ACCESS_KEY } } }
-  {{- end }}
-  {{- range .Values.env }}
-  - {{ toJson . }}
-  {{- end }}
+{{- end }}
 {{- end }}

@@ -1,26 +1,30 @@
-{{- $metadata := printf "name: %q, namespace: %q" .Release.Name .Release.Namespace }}
+{{- $metadata := include "ottla.metadata" (dict "root" . "labels" .Values.monitoring.labels) }}
 {{- if .Values.monitoring.podMonitor }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
-metadata: { {{ $metadata }}, labels: {{ toJson .Values.monitoring.labels }} }
+metadata: {{ $metadata }}
 spec:
-  selector: { matchLabels: { {{ include "ottla.labels" . }} } }
+  selector: { matchLabels: {{ include "ottla.selector" . }} }
   # The alerts and the dashboard expect the job `ottla`, and an instance that keeps its name in a restart.
-  jobLabel: app.kubernetes.io/name
-  podMetricsEndpoints: [{ port: http, relabelings: [{ sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance }] }]
+  podMetricsEndpoints:
+    - port: http
+      relabelings:
+        - { targetLabel: job, replacement: ottla }
+        - { targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name] }
+        - { targetLabel: service, replacement: {{ include "ottla.fullname" . | quote }} }
 {{- end }}
 {{- with .Values.monitoring.alerts }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
-metadata: { {{ $metadata }}, labels: {{ toJson $.Values.monitoring.labels }} }
+metadata: {{ $metadata }}
 spec: { groups: {{ (fromYaml .).groups | required "monitoring.alerts has no groups of rules; use --set-file" | toJson }} }
 {{- end }}
 {{- with .Values.monitoring.dashboard }}
 ---
 apiVersion: v1
 kind: ConfigMap
-metadata: { {{ $metadata }}, labels: { grafana_dashboard: "1" } }
+metadata: {{ include "ottla.metadata" (dict "root" $ "labels" (dict "grafana_dashboard" "1")) }}
 data: { ottla.json: {{ and (fromJson .).panels . | required "monitoring.dashboard has no panels; use --set-file" | toJson }} }
 {{- end }}

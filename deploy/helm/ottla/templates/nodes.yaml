@@ -1,51 +1,50 @@
-{{- $name := quote .Release.Name }}
-{{- $labels := include "ottla.labels" . -}}
+{{- $metadata := include "ottla.metadata" (dict "root" .) }}
+{{- $selector := include "ottla.selector" . }}
+{{- $fixedLabels := set (fromJson $selector) "ottla/controllers" (toString .Values.controllers) -}}
 apiVersion: apps/v1
 kind: StatefulSet
-metadata: { name: {{ $name }}, {{ include "ottla.metadata" . }}, annotations: { ottla/brokers: {{ quote .Values.brokers }} } }
+metadata: {{ include "ottla.metadata" (dict "root" . "annotations" (dict "ottla/brokers" (toString .Values.brokers))) }}
 spec:
-  serviceName: {{ $name }}
+  serviceName: {{ include "ottla.fullname" . | quote }}
   replicas: {{ .Values.brokers }}
   # The first startup needs all voters, and every later one a majority. Updates still go pod by pod.
   podManagementPolicy: Parallel
   # A selector is immutable, so the voters cannot change without Helm either.
   selector:
-    matchLabels: { {{ $labels }}, ottla/controllers: {{ quote .Values.controllers }} }
+    matchLabels: {{ toJson $fixedLabels }}
   template:
     metadata:
-      labels: { {{ $labels }}, ottla/controllers: {{ quote .Values.controllers }} }
+      labels: {{ mergeOverwrite (dict) (.Values.commonLabels | default dict) (.Values.podLabels | default dict) $fixedLabels | toJson }}
       annotations: {{ toJson .Values.podAnnotations }}
     spec:
       {{- include "ottla.pod" . | nindent 6 }}
+      volumes:
+        {{- include "ottla.volumes" . | nindent 8 }}
         {{- if .Values.storage.ephemeral }}
         - { name: data, emptyDir: {} }
         {{- end }}
-      serviceAccountName: {{ $name }}
+      serviceAccountName: {{ include "ottla.serviceAccount" . | quote }}
       automountServiceAccountToken: {{ not (empty .Values.rackLabel) }}
       # A shutdown flushes all logs. One that is cut short counts as a crash.
-      terminationGracePeriodSeconds: 120
-      {{- if .Values.onePodPerMachine }}
-      affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - { topologyKey: kubernetes.io/hostname, labelSelector: { matchLabels: { {{ $labels }} } } }
+      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds | default 120 | int }}
+      {{- with include "ottla.affinity" . | fromJson }}
+      affinity: {{ toJson . }}
       {{- end }}
-      {{- with .Values.rackLabel }}
-      # The voters must be spread. A second strict rule for all pods could leave the last voter without a place.
-      topologySpreadConstraints:
-        - { topologyKey: {{ quote . }}, maxSkew: 1, whenUnsatisfiable: ScheduleAnyway, labelSelector: { matchLabels: { {{ $labels }} } } }
-        - topologyKey: {{ quote . }}
-          maxSkew: 1
-          whenUnsatisfiable: DoNotSchedule
-          labelSelector:
-            matchLabels: { {{ $labels }} }
-            matchExpressions:
-              - { key: apps.kubernetes.io/pod-index, operator: In, values: {{ until (int $.Values.controllers) | toStrings | toJson }} }
+      {{- with include "ottla.spread" . | fromYamlArray }}
+      topologySpreadConstraints: {{ toJson . }}
+      {{- end }}
+      {{- with .Values.initContainers }}
+      initContainers: {{ toJson . }}
       {{- end }}
       containers:
         - name: ottla
           command: {{ list "bash" "-c" (print (.Files.Get "scripts/common.sh") (.Files.Get "scripts/node.sh")) "node" | toYaml | nindent 12 }}
           {{- include "ottla.container" . | nindent 10 }}
+          {{- with .Values.envFrom }}
+          envFrom: {{ toJson . }}
+          {{- end }}
+          env:
+            {{- include "ottla.env" . | nindent 12 }}
             - { name: POD_INDEX, valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } } }
             - { name: MACHINE, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
             - { name: RACK_LABEL, value: {{ quote .Values.rackLabel }} }
@@ -58,36 +57,53 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 1000000000
-          readinessProbe: { httpGet: { path: /health, port: http }, periodSeconds: 5, timeoutSeconds: 5 }
+          readinessProbe: { httpGet: { path: "/health?in_sync", port: http }, periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 2 }
           livenessProbe: { httpGet: { path: /health/alive, port: http }, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6 }
+        {{- range .Values.sidecars }}
+        - {{ toJson . }}
+        {{- end }}
   {{- if not .Values.storage.ephemeral }}
   volumeClaimTemplates:
-    - metadata: { name: data }
+    - metadata:
+        name: data
+        {{- range $key := list "labels" "annotations" }}
+        {{- with get $.Values.storage $key }}
+        {{ $key }}: {{ toJson . }}
+        {{- end }}
+        {{- end }}
       spec:
         accessModes: [ReadWriteOnce]
         resources: { requests: { storage: {{ .Values.storage.size }} } }
         {{ with .Values.storage.className }}storageClassName: {{ quote . }}{{ end }}
   {{- end }}
+{{- $budget := .Values.podDisruptionBudget | default dict }}
+{{- if dig "enabled" true $budget }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata: { name: {{ $name }}, {{ include "ottla.metadata" . }} }
-spec: { maxUnavailable: 1, selector: { matchLabels: { {{ $labels }} } } }
+metadata: {{ $metadata }}
+spec:
+  maxUnavailable: 1
+  unhealthyPodEvictionPolicy: {{ $budget.unhealthyPodEvictionPolicy | default "AlwaysAllow" }}
+  selector: { matchLabels: {{ $selector }} }
+{{- end }}
+{{- if not .Values.serviceAccountName }}
 ---
 apiVersion: v1
 kind: ServiceAccount
-metadata: { name: {{ $name }}, {{ include "ottla.metadata" . }}, annotations: {{ toJson .Values.serviceAccountAnnotations }} }
+metadata: {{ include "ottla.metadata" (dict "root" . "annotations" .Values.serviceAccountAnnotations) }}
+{{- end }}
 {{- if .Values.rackLabel }}
-{{- $role := printf "ottla.%s.%s" .Release.Namespace .Release.Name }}
+{{- $clusterWide := include "ottla.metadata" (dict "root" . "isClusterWide" true) }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
-metadata: { name: {{ $role }} }
+metadata: {{ $clusterWide }}
 rules: [{ apiGroups: [""], resources: [nodes], verbs: [get] }]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
-metadata: { name: {{ $role }} }
-roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $role }} }
-subjects: [{ kind: ServiceAccount, name: {{ $name }}, namespace: {{ quote .Release.Namespace }} }]
+metadata: {{ $clusterWide }}
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ include "ottla.clusterWideName" . }} }
+subjects: [{ kind: ServiceAccount, name: {{ include "ottla.serviceAccount" . | quote }}, namespace: {{ quote .Release.Namespace }} }]
 {{- end }}

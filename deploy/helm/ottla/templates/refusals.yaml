@@ -1,9 +1,20 @@
 {{- /* The rules that values.schema.json cannot state, or not with a clear message. */}}
-{{- if not (regexMatch "^[a-z][a-z0-9-]{0,47}$" .Release.Name) }}
-  {{- fail "the release's name becomes a host name: begin it with a letter, and use no dots and at most 48 characters" }}
+{{- $name := include "ottla.fullname" . }}
+{{- if not (regexMatch "^[a-z]([a-z0-9-]{0,46}[a-z0-9])?$" $name) }}
+  {{- fail (printf "%s becomes a host name, so it must begin with a letter and have no dots and at most 48 characters; set fullnameOverride" $name) }}
+{{- end }}
+{{- /* All charts of a release share .Release, so each copy of this one leaves a note there. Helm would merge objects of the same name. */}}
+{{- if kindIs "map" .Release }}
+{{- range $value, $taken := dict "fullnameOverride" $name "nameOverride" (include "ottla.name" .) }}
+  {{- $note := printf "ottla %s %s" $value $taken }}
+  {{- if hasKey $.Release $note }}
+    {{- fail (printf "two copies of the chart have the name %s; set %s for the one that is not installed yet" $taken $value) }}
+  {{- end }}
+  {{- $_ := set $.Release $note true }}
+{{- end }}
 {{- end }}
 {{- with .Values }}
-{{- $voters := lookup "apps/v1" "StatefulSet" $.Release.Namespace $.Release.Name | dig "spec" "selector" "matchLabels" "ottla/controllers" "" }}
+{{- $voters := lookup "apps/v1" "StatefulSet" $.Release.Namespace $name | dig "spec" "selector" "matchLabels" "ottla/controllers" "" }}
 {{- if and $voters (ne $voters (toString .controllers)) }}
   {{- fail (printf "controllers cannot change from %s to %v" $voters .controllers) }}
 {{- else if lt (int .brokers) (int .controllers) }}
@@ -14,6 +25,10 @@
   {{- fail "external.type and external.host need each other" }}
 {{- else if and (eq .external.type "LoadBalancer") (not (contains "{id}" .external.host)) }}
   {{- fail "external.host needs {id}, because each broker has its own load balancer" }}
+{{- else if and (or .external.loadBalancerClass .external.loadBalancerSourceRanges) (ne .external.type "LoadBalancer") }}
+  {{- fail "external.loadBalancerClass and external.loadBalancerSourceRanges need external.type=LoadBalancer" }}
+{{- else if and .serviceAccountName .serviceAccountAnnotations }}
+  {{- fail "serviceAccountAnnotations are only for the chart's own account; leave out serviceAccountName" }}
 {{- else if and .external.type (not .sasl.existingSecret) (not .external.allowWithoutSasl) }}
   {{- fail "external.type would let anybody in: set sasl.existingSecret or external.allowWithoutSasl" }}
 {{- else if and .tieredStorage.url (not .tieredStorage.existingSecret) (not (hasKey .settings "ottla.remote.s3.credentials")) }}
