@@ -8,6 +8,7 @@ metadata:
 spec:
   clusterIP: None
   # A node becomes ready only after it has reached the others, and they have reached it.
+  # A pod that lags is unready too, and still serves clients.
   publishNotReadyAddresses: true
   selector: { app.kubernetes.io/name: ottla }
   ports:
@@ -22,6 +23,8 @@ metadata:
   labels: { app.kubernetes.io/name: ottla }
 spec:
   maxUnavailable: 1
+  # A pod that lags or is broken can always be evicted, even if another is unready too.
+  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: { app.kubernetes.io/name: ottla }
 ---
@@ -101,10 +104,12 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 1000000000
+          # This gates a drain: a pod that is missing from an ISR without a spare replica uses up the disruption budget.
           readinessProbe:
-            httpGet: { path: /health, port: http }
-            periodSeconds: 5
+            httpGet: { path: "/health?in_sync", port: http }
+            periodSeconds: 2
             timeoutSeconds: 5
+            failureThreshold: 2
           livenessProbe:
             httpGet: { path: /health/alive, port: http }
             periodSeconds: 10
