@@ -78,12 +78,11 @@ async fn tiering_can_be_paused_ended_and_begun_again() {
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_was_never_tiered_finishes_the_deletion() {
     let old = TieredNode::with_history().await;
-    let mut setup = TieredSetup::default();
-    setup.records = vec![
+    let records = vec![
         config_record("t", "remote.storage.enable", Some("false")),
         config_record("t", "remote.log.delete.on.disable", Some("true")),
     ];
-    let it = setup.start_on(old.store.clone());
+    let it = TieredSetup { records, ..TieredSetup::default() }.start_on(old.store.clone());
     drop(old);
     it.settle().await;
     assert_eq!(it.keys(".chunk").len(), 0);
