@@ -137,9 +137,12 @@ impl PartitionModel {
         if is_cut && end_offset == before.end_offset {
             return;
         }
-        // A tiered mirror has the bucket cut before its log.
+        // A tiered mirror has the bucket cut before its log. A deposed leader may follow a cut of the source
+        // before its successor does.
+        let is_deposed = stamp.leader_epoch < self.registration.leader_epoch.0;
         let cut = self.permitted_loss().filter(|it| it.cause == Cause::SourceCut);
-        let cut_end = cut.filter(|_| before.is_tiered()).map_or(Offset::MAX, |it| it.from);
+        let cut_end =
+            cut.filter(|_| before.is_tiered() || is_deposed).map_or(Offset::MAX, |it| it.from);
         assert!(
             start_offset <= self.start_max
                 && (end_offset.max(self.start_max) >= before.end_offset.min(cut_end) || is_cut),
@@ -155,8 +158,11 @@ impl PartitionModel {
             Vec::from_iter(copy.batches().filter(|it| it.offsets().end > offsets.start).cloned());
         // The bucket wins after a loss. It then has abort markers of its own, or an old leader's records.
         let own = batches.iter().position(|it| !self.history.contains(it, self.is_compacted()));
-        // An earlier leader's upload may land after the cut, and is then as outdated as what it replaces.
-        if is_cut && own.is_some() && stamp.leader_epoch < self.registration.leader_epoch.0 {
+        // An upload of an earlier leader, or one that only adds to a backup, may land after the cut.
+        let is_added = own.is_some_and(|it| batches[it].header.base_offset >= before.end_offset);
+        let was_cut = self.losses.last().is_some_and(|it| it.cause == Cause::SourceCut);
+        let is_late = is_added && was_cut && cut.is_some() && !copy.manifest.is_tiered();
+        if (is_cut && own.is_some() && is_deposed) || (!is_cut && is_late) {
             self.bucket = Some(BucketCopy { is_outdated: true, ..copy });
             return;
         }
