@@ -16,9 +16,7 @@ use super::request::{AlterConfigResult, AlterConfigsParams, ConfigEdit, ConfigEd
 use super::topic_name::check_topic_name;
 use ottla_base::common::BrokerId;
 use ottla_config::{BrokerConfig, check_direct_change};
-use ottla_metadata::{
-    ConfigResource, ConfigResourceType, Configs, Image, MAINTENANCE_KEY, RETIRED_KEY,
-};
+use ottla_metadata::{ConfigResource, ConfigResourceType, Configs, Image, MARK_KEYS};
 use ottla_protocol::records::metadata::{ClearElrRecord, ConfigRecord, MetadataRecord};
 
 /// An operation on one config key (Kafka's `AlterConfigOp.OpType`).
@@ -96,7 +94,7 @@ fn with_partition_effects<R>(
     for record in &plan.records {
         let MetadataRecord::Config(config) = record else { continue };
         soft.is_unsettled |= *config.name == *"unclean.leader.election.enable";
-        if [MAINTENANCE_KEY, RETIRED_KEY].contains(&&*config.name) {
+        if MARK_KEYS.contains(&&*config.name) {
             soft.returns.note_new_marks(image, cx);
         }
         if *config.name == *MIN_ISR
@@ -127,9 +125,10 @@ impl ConfigEdits {
         let operations = self.parse_operations()?;
         let resource = resolve_resource(image, self, recipient)?;
         let before = image.configs(&resource).cloned().unwrap_or_default();
-        let mut draft = ConfigDraft::default();
-        if !replaces_all {
-            draft.overrides = Configs::clone(&before);
+        let mut draft = ConfigDraft { overrides: Configs::clone(&before), ..Default::default() };
+        if replaces_all {
+            // A tool that replaces the settings does not know that the marks are among them.
+            draft.overrides.retain(|key, _| MARK_KEYS.contains(&key.as_str()));
         }
         for (edit, operation) in self.edits.iter().zip(operations) {
             draft.apply(&resource, edit, operation, rules)?;

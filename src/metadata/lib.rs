@@ -42,7 +42,7 @@ pub use image::{
     TXN_FEATURE, TXN_TOPIC, TopicImage, TopicsImage, is_internal_topic,
 };
 pub use log_report::{LogCompleteness, LogReport};
-pub use node_marks::{MAINTENANCE_KEY, NodeMarks, RETIRED_KEY, parse_node_ids};
+pub use node_marks::{MAINTENANCE_KEY, MARK_KEYS, NodeMarks, RETIRED_KEY, parse_node_ids};
 pub use publisher::{MetadataSubscriber, PublishError, Publisher};
 pub use remote::{READ_ONLY_GENERATION, REMOTE_STORAGE_KEY, folder_id_of};
 pub use schema_ids::HIGHEST_SCHEMA_ID_KEY;

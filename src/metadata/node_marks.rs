@@ -6,6 +6,7 @@ use ottla_base::common::BrokerId;
 
 pub const MAINTENANCE_KEY: &str = "ottla.maintenance.nodes";
 pub const RETIRED_KEY: &str = "ottla.retired.nodes";
+pub const MARK_KEYS: [&str; 2] = [MAINTENANCE_KEY, RETIRED_KEY];
 
 /// The values of the two settings.
 #[derive(Debug, Clone, Copy)]

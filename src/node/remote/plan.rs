@@ -13,8 +13,8 @@ use ottla_base::common::{BrokerId, IntoBTree, TopicId, TopicName};
 use ottla_config::{BrokerConfig, Moment};
 use ottla_controller::{FEATURES, KRAFT_FEATURE, METADATA_FEATURE, skip_producer_ids};
 use ottla_metadata::{
-    ConfigResourceType, Image, MAINTENANCE_KEY, READ_ONLY_GENERATION, REMOTE_STORAGE_KEY,
-    RETIRED_KEY, TopicImage, folder_id_of, is_internal_topic,
+    ConfigResourceType, Image, MARK_KEYS, READ_ONLY_GENERATION, REMOTE_STORAGE_KEY, TopicImage,
+    folder_id_of, is_internal_topic,
 };
 use ottla_protocol::records::metadata::{
     ConfigRecord, FeatureLevelRecord, MetadataRecord, RemoteStateRecord, RemoveTopicRecord,
@@ -158,7 +158,7 @@ impl RestorePlan<'_> {
                 false
             }
             // The new nodes may have any ids.
-            _ => ![MAINTENANCE_KEY, RETIRED_KEY].contains(&&*setting.name),
+            _ => !MARK_KEYS.contains(&&*setting.name),
         }
     }
 
