@@ -30,6 +30,7 @@ mod schema_ids;
 mod security;
 #[cfg(test)]
 mod security_tests;
+mod spare_replicas;
 #[cfg(test)]
 mod tests;
 

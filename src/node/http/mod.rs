@@ -1,7 +1,7 @@
 //! The HTTP server for operators: `/health`, `/metrics`, for a local cluster `/nodes`, and with
 //! `--test` the `test_routes`.
 //!
-//! This file has the routes and the server's lifecycle. `connections` limits the number of open
+//! This file has the server's lifecycle, and `health` the routes under `/health`. `connections` limits the number of open
 //! connections, and `renderer` renders one metrics page at a time, off the control runtime.
 //! `nodes` has the routes of a local cluster. `tls` encrypts a connection. Every request passes
 //! `guard`, which refuses web pages, and then `login`. Only `console/` has rules of its own.
@@ -13,6 +13,7 @@
 mod connections;
 mod console;
 mod guard;
+mod health;
 mod login;
 mod nodes;
 pub mod registry;
@@ -41,6 +42,7 @@ use crate::test_control::TestControl;
 use connections::{ConnectionState, HttpConnections};
 pub use console::Console;
 use guard::{BrowserGuard, refuse_remote_peers, refuse_web_pages};
+pub use health::{Health, HealthProbes, QuorumHealth};
 pub use login::{HttpLogin, HttpUsers, StoredCredentials};
 use login::{LoginGuard, require_login};
 pub use nodes::{ActionFuture, ActionOutcome, NodeAction, NodeControl};
@@ -61,60 +63,13 @@ const HEALTH_PATH: &str = "/health";
 const RESTART_PATH: &str = "/health/restart";
 const METRICS_PATH: &str = "/metrics";
 
-/// The node's health, as reported by `/health`. Only `Running` and `Degraded` are ready.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Health {
-    Starting,
-    Running,
-    /// The node runs, with these troubles.
-    Degraded(Vec<String>),
-    /// All log directories are stalled or offline. The text names them.
-    NoWorkingDirectory(String),
-    /// The controllers deny the node's requests. The text has the principal and the remedy.
-    LockedOut(String),
-    /// The broker is fenced because it does not follow the metadata. The text has the cause.
-    Stalled(&'static str),
-    /// An operator has unregistered the broker, which serves nothing until it restarts.
-    Unregistered,
-    Draining,
-    Stopped,
-}
-
-impl Health {
-    fn is_ready(&self) -> bool {
-        matches!(self, Self::Running | Self::Degraded(_))
-    }
-}
-
-/// Returns the node's health. It is called for every request and must not block.
-pub type HealthProbe = Arc<dyn Fn() -> Health + Send + Sync>;
-
-/// Counts the cluster's partitions that have a replica out of sync.
-pub type ReplicationProbe = Arc<dyn Fn() -> usize + Send + Sync>;
-
-/// Whether the quorum allows a restart, as reported by `/health/restart`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum QuorumHealth {
-    Ready,
-    /// Too few voters are caught up to restart one.
-    Degraded,
-    /// No leader answers, or this node lacks what it has committed.
-    Unreachable,
-}
-
-/// Asks the quorum's leader, and brings the node's metadata up to date.
-pub type QuorumProbe =
-    Arc<dyn Fn() -> Pin<Box<dyn Future<Output = QuorumHealth> + Send>> + Send + Sync>;
-
 /// Reads the metrics. It is called on the blocking pool.
 pub type MetricsSource = Arc<dyn Fn() -> Scrape + Send + Sync>;
 
 /// What the server answers with.
 pub struct HttpRoutes {
     pub metrics: MetricsSource,
-    pub probe: HealthProbe,
-    pub under_replicated: ReplicationProbe,
-    pub quorum: QuorumProbe,
+    pub probes: HealthProbes,
     /// Only a local cluster has these.
     pub nodes: Option<Arc<dyn NodeControl>>,
     pub test_control: Option<Arc<TestControl>>,
@@ -139,14 +94,6 @@ pub struct HttpSecurity {
     pub address: IpAddr,
     pub allowed_hosts: Vec<String>,
     pub allows_remote_control: bool,
-}
-
-#[derive(Clone)]
-struct HttpContext {
-    renderer: Arc<MetricsRenderer>,
-    probe: HealthProbe,
-    under_replicated: ReplicationProbe,
-    quorum: QuorumProbe,
 }
 
 /// A running HTTP server.
@@ -175,9 +122,10 @@ pub fn serve(
         None if console.is_on() => connections.with_grace(CONSOLE_GRACE),
         None => HttpConnections::default(),
     };
-    let HttpRoutes { metrics, probe, under_replicated, quorum, nodes, test_control, .. } = routes;
+    let HttpRoutes { metrics, probes, nodes, test_control, .. } = routes;
     let renderer = Arc::new(MetricsRenderer::new(metrics, env.tasks.clone()));
-    let mut router = router(HttpContext { renderer, probe, under_replicated, quorum });
+    let mut router =
+        health::router(probes).route(METRICS_PATH, get(handle_metrics).with_state(renderer));
     let test_routes = test_control.map(|control| test_routes::router(control, &env.tasks));
     for routes in nodes.map(nodes::router).into_iter().chain(test_routes) {
         router = router.merge(match allows_remote_control {
@@ -235,63 +183,8 @@ fn text_of(headers: &HeaderMap, name: header::HeaderName) -> &str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
-fn router(context: HttpContext) -> Router {
-    Router::new()
-        .route(HEALTH_PATH, get(handle_health))
-        .route(
-            ALIVE_PATH,
-            get(async || ([(header::CONTENT_TYPE, "application/json")], "{\"alive\":true}\n")),
-        )
-        .route(RESTART_PATH, get(handle_restart))
-        .route(METRICS_PATH, get(handle_metrics))
-        .with_state(context)
-}
-
-async fn handle_health(State(context): State<HttpContext>) -> Response {
-    let health = (context.probe)();
-    let is_ready = health.is_ready();
-    let status = if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    let (phase, detail) = match health {
-        Health::Starting => ("starting", None),
-        Health::Running => ("running", None),
-        Health::LockedOut(reason) => {
-            ("locked_out", Some(("error", serde_json::Value::from(reason))))
-        }
-        Health::Stalled(reason) => ("stalled", Some(("error", serde_json::Value::from(reason)))),
-        Health::Degraded(warnings) => ("running", Some(("warnings", warnings.into()))),
-        Health::NoWorkingDirectory(reason) => {
-            ("no_working_directory", Some(("error", reason.into())))
-        }
-        Health::Unregistered => ("unregistered", None),
-        Health::Draining => ("draining", None),
-        Health::Stopped => ("stopped", None),
-    };
-    let detail = detail.map(|(key, value)| format!(",\"{key}\":{value}")).unwrap_or_default();
-    let body = format!("{{\"ready\":{is_ready},\"phase\":\"{phase}\"{detail}}}\n");
-    (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
-}
-
-/// Whether any one node may be restarted without making a partition or the quorum unavailable.
-async fn handle_restart(State(context): State<HttpContext>) -> Response {
-    // This comes first, so that the partitions are counted in current metadata.
-    let quorum = (context.quorum)().await;
-    let under_replicated = (context.under_replicated)();
-    let is_safe =
-        (context.probe)().is_ready() && under_replicated == 0 && quorum == QuorumHealth::Ready;
-    let quorum = match quorum {
-        QuorumHealth::Ready => "ready",
-        QuorumHealth::Degraded => "degraded",
-        QuorumHealth::Unreachable => "unreachable",
-    };
-    let status = if is_safe { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    let body = format!(
-        "{{\"safe\":{is_safe},\"under_replicated\":{under_replicated},\"quorum\":\"{quorum}\"}}\n"
-    );
-    (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
-}
-
-async fn handle_metrics(State(context): State<HttpContext>) -> Response {
-    match context.renderer.render().await {
+async fn handle_metrics(State(renderer): State<Arc<MetricsRenderer>>) -> Response {
+    match renderer.render().await {
         Ok(page) => stream_page(page),
         Err(error) => {
             (StatusCode::INTERNAL_SERVER_ERROR, format!("metrics: {error}\n")).into_response()
@@ -366,59 +259,6 @@ mod tests {
     use super::*;
     use ottla_base::telemetry::Metrics;
 
-    fn context_with(health: Health) -> State<HttpContext> {
-        let metrics = Arc::new(|| Metrics::new().scrape());
-        let renderer = Arc::new(MetricsRenderer::new(metrics, ottla_base::env::Tasks::current()));
-        State(HttpContext {
-            renderer,
-            probe: Arc::new(move || health.clone()),
-            under_replicated: Arc::new(|| 0),
-            quorum: Arc::new(|| Box::pin(async { QuorumHealth::Ready })),
-        })
-    }
-
-    async fn body(response: Response) -> String {
-        let bytes = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
-        String::from_utf8(bytes.to_vec()).unwrap()
-    }
-
-    #[tokio::test]
-    async fn health_reports_readiness_and_phase() {
-        #[rustfmt::skip]
-        let table = [
-            (Health::Running,  200, "{\"ready\":true,\"phase\":\"running\"}\n"),
-            (Health::Degraded(vec!["a".into()]), 200, "{\"ready\":true,\"phase\":\"running\",\"warnings\":[\"a\"]}\n"),
-            (Health::NoWorkingDirectory("a".into()), 503, "{\"ready\":false,\"phase\":\"no_working_directory\",\"error\":\"a\"}\n"),
-            (Health::Draining, 503, "{\"ready\":false,\"phase\":\"draining\"}\n"),
-            (Health::Stalled("why"), 503, "{\"ready\":false,\"phase\":\"stalled\",\"error\":\"why\"}\n"),
-            (Health::LockedOut("\"".into()), 503, "{\"ready\":false,\"phase\":\"locked_out\",\"error\":\"\\\"\"}\n"),
-        ];
-        for (state, status, text) in table {
-            let response = handle_health(context_with(state.clone())).await;
-            assert_eq!(response.status().as_u16(), status, "{state:?}");
-            assert_eq!(body(response).await, text);
-        }
-    }
-
-    #[tokio::test]
-    async fn a_restart_is_safe_only_with_all_replicas_and_a_ready_quorum() {
-        #[rustfmt::skip]
-        let table = [
-            (0, QuorumHealth::Ready,       200, r#"{"safe":true,"under_replicated":0,"quorum":"ready"}"#),
-            (2, QuorumHealth::Ready,       503, r#"{"safe":false,"under_replicated":2,"quorum":"ready"}"#),
-            (0, QuorumHealth::Degraded,    503, r#"{"safe":false,"under_replicated":0,"quorum":"degraded"}"#),
-            (0, QuorumHealth::Unreachable, 503, r#"{"safe":false,"under_replicated":0,"quorum":"unreachable"}"#),
-        ];
-        for (count, quorum, status, text) in table {
-            let State(mut context) = context_with(Health::Running);
-            context.under_replicated = Arc::new(move || count);
-            context.quorum = Arc::new(move || Box::pin(async move { quorum }));
-            let response = handle_restart(State(context)).await;
-            assert_eq!(response.status().as_u16(), status, "{text}");
-            assert_eq!(body(response).await.trim_end(), text);
-        }
-    }
-
     #[tokio::test(start_paused = true)]
     async fn a_body_is_held_while_it_is_unread_but_not_for_ever() {
         let env = Env::simulated(0);
@@ -440,9 +280,14 @@ mod tests {
 
     #[tokio::test]
     async fn metrics_are_in_prometheus_text_form() {
-        let response = handle_metrics(context_with(Health::Running)).await;
+        let metrics = Arc::new(|| Metrics::new().scrape());
+        let renderer = MetricsRenderer::new(metrics, Tasks::current());
+        let response = handle_metrics(State(Arc::new(renderer))).await;
         let content_type = response.headers()[header::CONTENT_TYPE].to_str().unwrap().to_owned();
         assert!(content_type.starts_with("text/plain; version=0.0.4"), "{content_type}");
-        assert!(body(response).await.contains("# TYPE ottla_frames_refused_total counter"));
+        let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
+        assert!(
+            String::from_utf8_lossy(&body).contains("# TYPE ottla_frames_refused_total counter")
+        );
     }
 }

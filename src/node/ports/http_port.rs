@@ -69,6 +69,11 @@ impl ClusterView {
         }
     }
 
+    fn count_awaiting(&self, config: &BrokerConfig) -> usize {
+        let min_isr = config.topic_defaults.min_insync_replicas as usize;
+        self.broker_id.map_or(0, |id| self.committed_metadata.image().count_awaiting(id, min_isr))
+    }
+
     pub fn health(&self) -> http::Health {
         if self.broker_id.is_some_and(|id| self.committed_metadata.image().broker(id).is_none()) {
             return http::Health::Unregistered;
@@ -126,7 +131,7 @@ impl HttpPort {
         self.certificates.register_metrics(metrics);
         let (metrics, draining) = (metrics.clone(), draining.clone());
         let lockout = security.to_controllers.lockout().clone();
-        let [probed, counted, asked, read, shown] = [(); 5].map(|()| view.clone());
+        let [probed, counted, awaited, asked, read, shown] = [(); 6].map(|()| view.clone());
         let probe = move || match lockout.explanation() {
             _ if draining.load(Ordering::Relaxed) => http::Health::Draining,
             Some(explanation) => http::Health::LockedOut(explanation),
@@ -134,11 +139,23 @@ impl HttpPort {
         };
         let count = |view: &ClusterView| view.metadata.image().topics().under_replicated_count();
         let client = move || asked.get()?.controller.clone();
+        let live_config = context.live_config.clone();
+        let certificates = [security.certificates.clone(), self.certificates.clone()]
+            .map(|it| Arc::downgrade(&it));
+        let probes = http::HealthProbes {
+            health: Arc::new(probe),
+            under_replicated: Arc::new(move || counted.get().map_or(0, count)),
+            awaiting: Arc::new(move || {
+                awaited.get().map_or(0, |it| it.count_awaiting(&live_config.load()))
+            }),
+            refusals: Arc::new(move || {
+                certificates.iter().filter_map(Weak::upgrade).flat_map(|it| it.refusals()).collect()
+            }),
+            quorum: Arc::new(move || Box::pin(probe_quorum(client()))),
+        };
         let routes = http::HttpRoutes {
             metrics: Arc::new(move || metrics.scrape()),
-            probe: Arc::new(probe),
-            under_replicated: Arc::new(move || counted.get().map_or(0, count)),
-            quorum: Arc::new(move || Box::pin(probe_quorum(client()))),
+            probes,
             nodes: None,
             console: Arc::new(move || shown.get()?.console.as_ref()?.upgrade()),
             test_control: context.test_control.clone(),

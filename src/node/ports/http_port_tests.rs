@@ -48,9 +48,7 @@ fn serve_nodes(
     let config = node_options(&[&[("ottla.http.port", "0")], settings].concat(), "t").config;
     let routes = http::HttpRoutes {
         metrics: Arc::new(|| String::new().into()),
-        probe: Arc::new(|| http::Health::Running),
-        under_replicated: Arc::new(|| 0),
-        quorum: Arc::new(|| Box::pin(probe_quorum(None))),
+        probes: http::HealthProbes::default(),
         nodes: Some(nodes),
         console: Arc::new(|| None),
         test_control: crate::TestControl::open(&config, &mut Vec::new(), env).unwrap(),

@@ -36,6 +36,8 @@ struct WatchedListener {
     tls: Arc<ListenerTls>,
     connects_nodes: bool,
     state: Mutex<WatchState>,
+    /// Why the files were last refused. A look at them, which may hang, does not hold this lock.
+    refusal: Mutex<Option<TlsError>>,
 }
 
 struct WatchState {
@@ -52,6 +54,8 @@ struct FileWatch {
     /// What the last look found, unless a file could not be read.
     digest: Option<StoreDigest>,
     refusal: Option<Refusal>,
+    /// The files have changed, and have yet to settle.
+    is_untried: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -101,6 +105,7 @@ impl Certificates {
                 revocation_lists: FileWatch::default(),
                 expired_issuers: Vec::new(),
             }),
+            refusal: Mutex::default(),
         };
         self.watcher.get_or_init(|| {
             let watching = watch(Arc::downgrade(self), self.env.clone());
@@ -120,6 +125,17 @@ impl Certificates {
     /// The listeners that have a certificate, each with the days until it expires.
     pub fn days_left(&self) -> Vec<(String, f64)> {
         self.all().iter().filter_map(|it| Some((it.name.clone(), it.tls.days_left()?))).collect()
+    }
+
+    /// One sentence for each listener that runs on other files than a restart would read.
+    pub fn refusals(&self) -> Vec<String> {
+        let describe = |listener: &Arc<WatchedListener>| {
+            let (name, error) = (&listener.name, lock(&listener.refusal).clone()?);
+            Some(format!(
+                "the listener {name} has refused its changed TLS files, which a restart would use: {error}"
+            ))
+        };
+        self.all().iter().filter_map(describe).collect()
     }
 
     pub fn register_metrics(self: &Arc<Self>, metrics: &Metrics) {
@@ -201,6 +217,13 @@ impl WatchedListener {
                 "changed TLS stores refused, keeping the old"
             ),
         }
+        // A refusal stands until the files that have replaced the refused ones are tried.
+        let refusal = state.stores.refusal.as_ref().or(state.revocation_lists.refusal.as_ref());
+        let mut last_refusal = lock(&self.refusal);
+        if refusal.is_some() || !(state.stores.is_untried || state.revocation_lists.is_untried) {
+            *last_refusal = refusal.map(|it| it.error.clone());
+        }
+        drop(last_refusal);
         if self.tls.close_unless_trusting(keys) {
             tracing::error!(
                 listener,
@@ -251,6 +274,7 @@ impl FileWatch {
             self.refusal = None;
         }
         let is_waiting = self.refusal.as_ref().is_some_and(|it| env.clock.now() < it.retry_time);
+        self.is_untried = urgency == Urgency::OnceSettled && has_changed;
         if urgency == Urgency::OnceSettled && (has_changed || is_waiting) {
             return Ok(false);
         }

@@ -241,3 +241,15 @@ async fn only_a_node_with_tls_has_a_task_and_it_ends_with_the_node() {
     env.clock.sleep(Duration::from_millis(1)).await;
     assert_eq!(env.tasks.running_count(), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn refused_files_are_reported_until_good_ones_are_in_use() {
+    let it = Fixture::new(&[]);
+    for (store, refusal_count) in
+        [("no key".to_owned(), 2), (it.authority.issue("node").key_store(), 0)]
+    {
+        write(&it.env, "/node.pem", &store);
+        it.wait_for_watcher().await;
+        assert_eq!(it.certificates.refusals().len(), refusal_count);
+    }
+}

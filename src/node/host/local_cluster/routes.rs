@@ -6,7 +6,9 @@ use serde_json::Value;
 
 use super::nodes::{LocalNodes, NodeActionError, NodeState};
 use crate::StopMode;
-use crate::http::{ActionFuture, ActionOutcome, Health, HttpRoutes, NodeAction, NodeControl};
+use crate::http::{
+    ActionFuture, ActionOutcome, Health, HealthProbes, HttpRoutes, NodeAction, NodeControl,
+};
 use crate::ports::http_port::probe_quorum;
 use crate::startup::Servers;
 use ottla_base::telemetry::merge_node_pages;
@@ -17,9 +19,15 @@ pub fn new(nodes: &Arc<LocalNodes>) -> HttpRoutes {
     let render = move || merge_node_pages(measured.metrics().map(|(id, it)| (id, it.render())));
     HttpRoutes {
         metrics: Arc::new(move || render().into()),
-        probe: Arc::new(move || health(&probed)),
-        under_replicated: Arc::new(move || counted.under_replicated_count()),
-        quorum: Arc::new(move || Box::pin(probe_quorum(asked.first(Servers::controller_client)))),
+        probes: HealthProbes {
+            health: Arc::new(move || health(&probed)),
+            under_replicated: Arc::new(move || counted.under_replicated_count()),
+            quorum: Arc::new(move || {
+                Box::pin(probe_quorum(asked.first(Servers::controller_client)))
+            }),
+            // The nodes share one process, which is drained or restarted as a whole.
+            ..HealthProbes::default()
+        },
         nodes: Some(nodes.clone()),
         console: Arc::new(move || shown.first(Servers::console)),
         test_control: nodes.test_control().cloned(),
