@@ -130,32 +130,35 @@ impl LagMeter {
             let topics = TopicLag::take_all(&mut group, &logs, now_ms);
             (group, topics)
         }));
-        put_gauges(&groups, pair_count, page);
+        put_gauges(&groups, pair_count, now_ms, page);
     }
 }
 
 fn put_gauges(
     groups: &[(GroupOverview, Vec<TopicLag>)],
     pair_count: usize,
+    now_ms: i64,
     page: &mut MetricsPage,
 ) {
     let pairs =
         || groups.iter().flat_map(|(group, topics)| topics.iter().map(move |it| (group, it)));
     let seconds = |lag: Lag| lag.time_ms.unwrap_or(0) as f64 / 1000.0;
-    let assigned = pairs().flat_map(|it| &it.1.partitions).filter(|it| it.position.owner.is_some());
+    let read = pairs().flat_map(|it| &it.1.partitions).filter(|it| it.has_reader(now_ms));
     page.put(
         ScrapedMetric::GroupLagTimeMax,
-        seconds(assigned.filter_map(|it| it.lag).fold(Lag::default(), Lag::plus)),
+        seconds(read.filter_map(|it| it.lag).fold(Lag::default(), Lag::plus)),
     );
     let whole =
         pairs().filter(|(group, topic)| !topic.is_partial && group.id.len() <= LABEL_BYTES_MAX);
     let mut series =
-        Vec::from_iter(whole.filter_map(|(group, topic)| Some((group, &topic.name, topic.lag?))));
-    series.compact_sort_by_key(|(group, _, lag)| (group.members.is_empty(), -lag.records));
+        Vec::from_iter(whole.filter_map(|(group, topic)| Some((group, topic, topic.lag?))));
+    series.compact_sort_by_key(|(_, topic, lag)| {
+        (!topic.partitions.iter().any(|it| it.has_reader(now_ms)), -lag.records)
+    });
     series.truncate(SERIES_MAX);
     page.put(ScrapedMetric::GroupLagsOmitted, pair_count - series.len());
     for (group, topic, lag) in series {
-        page.put_labelled(ScrapedMetric::GroupLag, &[&group.id, topic], lag.records);
-        page.put_labelled(ScrapedMetric::GroupLagTime, &[&group.id, topic], seconds(lag));
+        page.put_labelled(ScrapedMetric::GroupLag, &[&group.id, &topic.name], lag.records);
+        page.put_labelled(ScrapedMetric::GroupLagTime, &[&group.id, &topic.name], seconds(lag));
     }
 }

@@ -1,11 +1,16 @@
 //! How far a group is behind the leaders' logs, in each topic and partition.
 
+use std::cmp::Ordering;
+
 use crate::logs::Backlog;
 use crate::{History, LogReports, PartitionSurvey};
 use ottla_coordinator::group::{GroupOverview, GroupPartition};
 
 /// A long group id counts as an item for each so many bytes.
 const ITEM_BYTES: usize = 128;
+/// For this long after a commit, a consumer that is no member counts as running. Flink commits only at its
+/// checkpoints. It is less than the 15 minutes for which the alert waits, so a reset of offsets raises none.
+const COMMIT_LIFETIME_MS: i64 = 14 * 60_000;
 
 /// The size of a group, by which the work of a measurement is bounded.
 pub fn count_items(group: &GroupOverview) -> usize {
@@ -57,6 +62,8 @@ pub struct PartitionLag {
     pub lag: Option<Lag>,
     /// The first commit of this offset that earlier measurements saw while records waited.
     pub first_commit_ms: Option<i64>,
+    /// Whether measurements have seen the offset advance while no member had the partition.
+    pub has_advanced_unowned: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -138,6 +145,22 @@ impl PartitionLag {
         if had_work && earlier.position.offset == self.position.offset {
             self.first_commit_ms = earlier.progress_ms();
         }
+        let is_unowned = self.position.owner.is_none() && earlier.position.owner.is_none();
+        self.has_advanced_unowned = is_unowned
+            && match self.position.offset.cmp(&earlier.position.offset) {
+                Ordering::Greater => earlier.position.offset.is_some(),
+                Ordering::Equal => earlier.has_advanced_unowned,
+                Ordering::Less => false,
+            };
+    }
+
+    /// Whether a member has the partition, or something has lately committed an offset for it.
+    pub fn has_reader(&self, now_ms: i64) -> bool {
+        self.position.owner.is_some()
+            || self
+                .position
+                .commit_ms
+                .is_some_and(|it| now_ms.saturating_sub(it) < COMMIT_LIFETIME_MS)
     }
 
     /// When the offset may last have moved. Some clients commit the same one again and again.
@@ -217,6 +240,15 @@ mod tests {
         assert_eq!(lost(4, Some(0), Some(0)), 5);
         assert_eq!(lost(4, Some(1), None), 5);
         assert_eq!(lost(4, Some(1), Some(0)), 0, "a member has passed an aborted transaction");
+    }
+
+    #[test]
+    fn a_commit_shows_a_reader_for_a_while_and_a_member_always() {
+        let has_reader = |owner, age_minutes: i64| {
+            let position = GroupPartition { owner, commit_ms: Some(0), ..Default::default() };
+            PartitionLag { position, ..Default::default() }.has_reader(age_minutes * 60_000)
+        };
+        assert!(has_reader(None, 10) && has_reader(Some(0), 100) && !has_reader(None, 15));
     }
 
     #[test]

@@ -308,7 +308,7 @@ scraped! {
     gauge GroupLag["group", "topic"]: "ottla_group_lag_records";
     /// The age of the oldest record that a group is to read next.
     gauge GroupLagTime["group", "topic"]: "ottla_group_lag_seconds";
-    /// The age of the oldest unread record in the partitions assigned to any group's members, or 0.
+    /// The age of the oldest unread record in the partitions that have a member, or a commit of the last 14 minutes, or 0.
     gauge GroupLagTimeMax: "ottla_group_max_lag_seconds";
     /// Pairs of group and topic whose lag is left out, because there are too many or a leader is silent.
     gauge GroupLagsOmitted: "ottla_group_lags_omitted";

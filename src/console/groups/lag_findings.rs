@@ -122,12 +122,23 @@ fn is_readable(partition: &PartitionLag) -> bool {
     partition.position.owner.is_some() && !is_held(partition) && !partition.is_out_of_range()
 }
 
-/// Whether the next record had already waited when its member last committed.
+/// Whether a consumer that is no member, such as Flink's, lagged at its last commit by more than the time since.
+/// Its commits may be minutes apart, and a tool that resets offsets commits too.
+fn is_behind_unowned(partition: &PartitionLag, now_ms: i64) -> bool {
+    let silence_ms = now_ms.saturating_sub(partition.position.commit_ms.unwrap_or(now_ms));
+    partition.has_advanced_unowned
+        && partition.has_reader(now_ms)
+        && wait_ms(partition) >= silence_ms.saturating_mul(2)
+        && !is_held(partition)
+        && !partition.is_out_of_range()
+}
+
+/// Whether the next record had already waited when its consumer last committed.
 fn is_behind(partition: &PartitionLag, now_ms: i64) -> bool {
     let commit_ms = partition.position.commit_ms.unwrap_or(now_ms);
     let arrival_ms = partition.backlog.present_ms.or(partition.backlog.first_ms);
     let has_waited = arrival_ms.is_some_and(|it| commit_ms.saturating_sub(it) >= DELAY_MS / 2);
-    has_waited && is_readable(partition)
+    has_waited && (is_readable(partition) || is_behind_unowned(partition, now_ms))
 }
 
 /// Whether its member keeps committing one offset while records wait.

@@ -90,6 +90,21 @@ fn a_member_that_catches_up_in_one_partition_after_the_other_is_healthy() {
 }
 
 #[test]
+fn a_consumer_that_only_commits_can_be_too_slow_but_a_reset_or_a_pause_between_checkpoints_is_not()
+{
+    let after = |offset, mut partition: PartitionLag| {
+        let mut earlier = partition;
+        earlier.position.offset = Some(offset);
+        partition.follow(&earlier);
+        [partition]
+    };
+    assert_eq!(kinds(&after(0, unowned(60, 1)), 1), [FindingKind::Slowness]);
+    assert_eq!(kinds(&after(5, unowned(60, 1)), 1), []);
+    assert_eq!(kinds(&after(0, unowned(300, 280)), 1), []);
+    assert_eq!(kinds(&after(0, unowned(9000, 1000)), 1), []);
+}
+
+#[test]
 fn old_events_that_came_after_the_last_commit_are_no_trouble() {
     let mut fresh = partition(0, 3600, 25);
     fresh.backlog.present_ms = Some(NOW_MS - 20_000);
