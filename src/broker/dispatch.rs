@@ -14,7 +14,7 @@ use super::authorization::{
     AccessContext, AccessDecision, Authority, Authorize, InjectedError, NoRestrictions,
 };
 use super::handlers::{self, AnyCall, Call, Handler, Serving, api_versions, produce};
-use super::request_metrics::{RequestMeasurement, RequestSample};
+use super::request_metrics::{RequestKind, RequestMeasurement, RequestSample};
 use super::throttling::{Meter, is_request_of_nodes, mute_after, raise_throttle};
 use super::{Broker, Role};
 use ottla_base::common::ShardedArc;
@@ -151,7 +151,11 @@ impl<S: Role> Dispatcher<S> {
     /// Counts a request. Returns a sample if it should go through [`Self::serve_timed`].
     #[inline]
     pub(super) fn count(&self, header: &RequestHeader) -> Option<RequestSample> {
-        self.role.request_counters().count(header.key, header.version, &self.role.env().clock)
+        self.role.request_counters().count(
+            RequestKind::of(header),
+            header.version,
+            &self.role.env().clock,
+        )
     }
 
     /// Serves a sampled request by `route` and records its times once the response is ready.
@@ -161,7 +165,7 @@ impl<S: Role> Dispatcher<S> {
         sample: RequestSample,
         route: impl FnOnce(IncomingRequest) -> Serving<'a>,
     ) -> RequestProgress {
-        let key = incoming.header.key;
+        let kind = RequestKind::of(&incoming.header);
         let body_bytes = incoming.body.len();
         let mut serving = route(incoming);
         let mut first_poll_end = None;
@@ -174,14 +178,18 @@ impl<S: Role> Dispatcher<S> {
         });
         let (progress, measurement) = served.await;
         let RequestProgress::Deferred { reply, holds_frame_charge } = progress else {
-            self.role.request_counters().record(key, sample, &measurement);
+            self.role.request_counters().record(kind, sample, &measurement);
             return progress;
         };
         let role = self.role.clone();
         let reply = Box::pin(async move {
             let reply = reply.await;
             let end = role.env().clock.now();
-            role.request_counters().record(key, sample, &RequestMeasurement { end, ..measurement });
+            role.request_counters().record(
+                kind,
+                sample,
+                &RequestMeasurement { end, ..measurement },
+            );
             reply
         });
         RequestProgress::Deferred { reply, holds_frame_charge }

@@ -9,9 +9,11 @@ use std::time::Duration;
 use ottla_base::common::{Sharded, ShardedCounter, lock};
 use ottla_base::env::{Clock, Instant};
 use ottla_base::telemetry::{Distribution, MetricsPage, ScrapedMetric};
+use ottla_net::PeerPurpose;
 use ottla_protocol::api::{self, ApiKey};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::error_codes::ErrorCodes;
+use ottla_protocol::header::RequestHeader;
 
 /// Requests of one key and version that are further apart than this are all sampled.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
@@ -20,9 +22,37 @@ const BURST_SAMPLES: u64 = 64;
 /// At least one in this many requests is sampled. It is prime so that clients that alternate are
 /// all sampled.
 const STRIDE_MAX: u64 = 127;
+/// A request is counted before its body is decoded, so its client id tells who sends it.
+const FOLLOWERS: [PeerPurpose; 3] =
+    [PeerPurpose::ReplicaFetcher, PeerPurpose::ReplicaRepair, PeerPurpose::Observer];
 
-/// The counters of all APIs, indexed by API key.
-pub struct RequestCounters(Vec<ApiCounters>);
+pub struct RequestCounters {
+    /// Indexed by API key. The requests of Fetch are only those of consumers.
+    apis: Vec<ApiCounters>,
+    follower_fetches: ApiCounters,
+    /// The samples of both kinds of Fetch.
+    fetch_samples: Mutex<RequestDistributions>,
+}
+
+/// What Kafka reports the requests by.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RequestKind {
+    Api(ApiKey),
+    FollowerFetch,
+}
+
+impl RequestKind {
+    #[inline]
+    pub fn of(header: &RequestHeader) -> Self {
+        let is_follower = |id: &str| FOLLOWERS.iter().any(|it| it.client_id() == id);
+        match header.key {
+            ApiKey::Fetch if header.client_id.as_deref().is_some_and(is_follower) => {
+                Self::FollowerFetch
+            }
+            key => Self::Api(key),
+        }
+    }
+}
 
 #[derive(Default)]
 struct ApiCounters {
@@ -76,21 +106,32 @@ pub struct RequestMeasurement {
 
 impl Default for RequestCounters {
     fn default() -> Self {
-        let mut keys = Vec::new();
+        let (mut apis, mut follower_fetches) = (Vec::new(), ApiCounters::default());
         for spec in api::supported_apis() {
-            keys.resize_with(spec.key as usize, ApiCounters::default);
-            let versions = (0..=spec.max_version).map(|_| OnceLock::new()).collect();
-            keys.push(ApiCounters { versions, ..ApiCounters::default() });
+            let versions = || (0..=spec.max_version).map(|_| OnceLock::new()).collect();
+            apis.resize_with(spec.key as usize, ApiCounters::default);
+            apis.push(ApiCounters { versions: versions(), ..ApiCounters::default() });
+            if spec.key == ApiKey::Fetch {
+                follower_fetches.versions = versions();
+            }
         }
-        Self(keys)
+        Self { apis, follower_fetches, fetch_samples: Mutex::default() }
     }
 }
 
 impl RequestCounters {
+    #[inline]
+    fn of(&self, kind: RequestKind) -> Option<&ApiCounters> {
+        match kind {
+            RequestKind::Api(key) => self.apis.get(key as usize),
+            RequestKind::FollowerFetch => Some(&self.follower_fetches),
+        }
+    }
+
     /// Counts a request of a supported version. Returns a sample if the request should be timed.
     #[inline]
-    pub fn count(&self, key: ApiKey, version: i16, clock: &Clock) -> Option<RequestSample> {
-        let shards = self.0.get(key as usize)?.versions.get(version as usize)?;
+    pub fn count(&self, kind: RequestKind, version: i16, clock: &Clock) -> Option<RequestSample> {
+        let shards = self.of(kind)?.versions.get(version as usize)?;
         let counters = shards.get_or_init(Sharded::default).local();
         let number = counters.requests.fetch_add(1, Relaxed) + 1;
         if number < counters.next_sample.load(Relaxed) {
@@ -101,7 +142,7 @@ impl RequestCounters {
 
     /// Counts the error codes of a response. Returns whether any is not NONE.
     pub fn count_errors(&self, key: ApiKey, version: i16, response: &impl ErrorCodes) -> bool {
-        let Some(counters) = self.0.get(key as usize) else { return false };
+        let Some(counters) = self.apis.get(key as usize) else { return false };
         let (mut successes, mut has_error) = (0, false);
         response.error_codes(version, &mut |code| match code {
             0 => successes += 1,
@@ -116,31 +157,48 @@ impl RequestCounters {
 
     pub fn record(
         &self,
-        key: ApiKey,
-        RequestSample { weight, started_at }: RequestSample,
+        kind: RequestKind,
+        sample: RequestSample,
         measurement: &RequestMeasurement,
     ) {
-        let Some(counters) = self.0.get(key as usize) else { return };
-        let micros = |from: Instant, to: Instant| (to - from).as_micros() as u64;
-        let mut samples = lock(&counters.samples);
-        let now = measurement.end.0;
-        samples.total_us.record(micros(started_at, measurement.end), weight, now);
-        samples.local_us.record(micros(started_at, measurement.local_end), weight, now);
-        samples.remote_us.record(micros(measurement.local_end, measurement.end), weight, now);
-        samples.bytes.record(measurement.body_bytes as u64, weight, now);
+        let Some(counters) = self.of(kind) else { return };
+        lock(&counters.samples).record(sample, measurement);
+        if matches!(kind, RequestKind::Api(ApiKey::Fetch) | RequestKind::FollowerFetch) {
+            lock(&self.fetch_samples).record(sample, measurement);
+        }
     }
 
     pub fn report_metrics(&self, page: &mut MetricsPage) {
         for spec in api::supported_apis() {
-            let counters = &self.0[spec.key as usize];
-            let name = spec.key.name();
+            let (counters, name) = (&self.apis[spec.key as usize], spec.key.name());
             counters.report_errors(page, name);
-            counters.report_requests(page, name, spec.min_version);
+            let mut report = |name, parts: &[&ApiCounters], samples| {
+                report_requests(page, name, spec.min_version, parts, samples)
+            };
             if spec.key == ApiKey::Fetch {
-                // Kafka reports each Fetch again by sender type. Only consumers are served here.
-                counters.report_requests(page, "FetchConsumer", spec.min_version);
+                let followers = &self.follower_fetches;
+                report(name, &[counters, followers], &self.fetch_samples);
+                report("FetchConsumer", &[counters], &counters.samples);
+                report("FetchFollower", &[followers], &followers.samples);
+            } else {
+                report(name, &[counters], &counters.samples);
             }
         }
+    }
+}
+
+impl RequestDistributions {
+    fn record(
+        &mut self,
+        RequestSample { weight, started_at }: RequestSample,
+        measurement: &RequestMeasurement,
+    ) {
+        let micros = |from: Instant, to: Instant| (to - from).as_micros() as u64;
+        let now = measurement.end.0;
+        self.total_us.record(micros(started_at, measurement.end), weight, now);
+        self.local_us.record(micros(started_at, measurement.local_end), weight, now);
+        self.remote_us.record(micros(measurement.local_end, measurement.end), weight, now);
+        self.bytes.record(measurement.body_bytes as u64, weight, now);
     }
 }
 
@@ -178,26 +236,34 @@ impl ApiCounters {
             }
         }
     }
+}
 
-    fn report_requests(&self, page: &mut MetricsPage, request: &str, first_version: i16) {
-        let mut requests = 0;
-        for (version, shards) in self.versions.iter().enumerate().skip(first_version as usize) {
-            let shards = shards.get().into_iter().flat_map(Sharded::iter);
-            let count: u64 = shards.map(|counters| counters.requests.load(Relaxed)).sum();
-            page.put_labelled(ScrapedMetric::Requests, &[request, &version.to_string()], count);
-            requests += count;
-        }
-        let samples = lock(&self.samples).clone();
-        for (values, per_unit, quantiles, count) in [
-            (samples.total_us, 1e3, ScrapedMetric::TotalTime, ScrapedMetric::TotalTimeCount),
-            (samples.local_us, 1e3, ScrapedMetric::LocalTime, ScrapedMetric::LocalTimeCount),
-            (samples.remote_us, 1e3, ScrapedMetric::RemoteTime, ScrapedMetric::RemoteTimeCount),
-            (samples.bytes, 1.0, ScrapedMetric::RequestBytes, ScrapedMetric::RequestBytesCount),
-        ] {
-            page.put_labelled(count, &[request], requests);
-            for (quantile, value) in values.quantiles() {
-                page.put_labelled(quantiles, &[quantile, request], value as f64 / per_unit);
-            }
+/// Reports the sum of `parts`, which are of one API.
+fn report_requests(
+    page: &mut MetricsPage,
+    request: &str,
+    first_version: i16,
+    parts: &[&ApiCounters],
+    samples: &Mutex<RequestDistributions>,
+) {
+    let mut requests = 0;
+    for version in first_version as usize..parts[0].versions.len() {
+        let shards =
+            parts.iter().filter_map(|it| it.versions[version].get()).flat_map(Sharded::iter);
+        let count: u64 = shards.map(|counters| counters.requests.load(Relaxed)).sum();
+        page.put_labelled(ScrapedMetric::Requests, &[request, &version.to_string()], count);
+        requests += count;
+    }
+    let samples = lock(samples).clone();
+    for (values, per_unit, quantiles, count) in [
+        (samples.total_us, 1e3, ScrapedMetric::TotalTime, ScrapedMetric::TotalTimeCount),
+        (samples.local_us, 1e3, ScrapedMetric::LocalTime, ScrapedMetric::LocalTimeCount),
+        (samples.remote_us, 1e3, ScrapedMetric::RemoteTime, ScrapedMetric::RemoteTimeCount),
+        (samples.bytes, 1.0, ScrapedMetric::RequestBytes, ScrapedMetric::RequestBytesCount),
+    ] {
+        page.put_labelled(count, &[request], requests);
+        for (quantile, value) in values.quantiles() {
+            page.put_labelled(quantiles, &[quantile, request], value as f64 / per_unit);
         }
     }
 }
@@ -232,7 +298,7 @@ mod tests {
                 if pause_ms > 0 {
                     clock.sleep(Duration::from_millis(pause_ms)).await;
                 }
-                samples.extend(counters.count(ApiKey::Produce, 9, &clock));
+                samples.extend(counters.count(RequestKind::Api(ApiKey::Produce), 9, &clock));
             }
             assert!(expected.contains(&samples.len()), "{} of {requests}", samples.len());
             sent += requests;
@@ -246,11 +312,15 @@ mod tests {
     async fn request_time_is_split_into_local_and_remote_time() {
         let counters = RequestCounters::default();
         let clock = Clock::simulated(0);
-        assert!([-1, 999].iter().all(|v| counters.count(ApiKey::Fetch, *v, &clock).is_none()));
-        let sample = counters.count(ApiKey::Fetch, 12, &clock).unwrap();
+        assert!(
+            [-1, 999]
+                .iter()
+                .all(|v| counters.count(RequestKind::Api(ApiKey::Fetch), *v, &clock).is_none())
+        );
+        let sample = counters.count(RequestKind::Api(ApiKey::Fetch), 12, &clock).unwrap();
         let [local_end, end] = [512, 2_048].map(|us| clock.now() + Duration::from_micros(us));
         counters.record(
-            ApiKey::Fetch,
+            RequestKind::Api(ApiKey::Fetch),
             sample,
             &RequestMeasurement { body_bytes: 90, local_end, end },
         );
@@ -260,6 +330,25 @@ mod tests {
             r#"remotetimems{quantile="0.50",request="Fetch"} 1.536"#,
             r#"requestbytes{quantile="0.50",request="Fetch"} 90"#,
             r#"totaltimems_count_total{request="Fetch"} 1"#,
+        ];
+        assert_reported(counters, &lines);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn fetches_are_counted_together_and_by_their_sender() {
+        let (counters, clock) = (RequestCounters::default(), Clock::simulated(0));
+        for client_id in
+            ["app", PeerPurpose::ReplicaFetcher.client_id(), PeerPurpose::Observer.client_id()]
+        {
+            let client_id = Some(client_id.into());
+            let header =
+                RequestHeader { key: ApiKey::Fetch, version: 12, correlation_id: 0, client_id };
+            counters.count(RequestKind::of(&header), header.version, &clock);
+        }
+        let lines = [
+            r#"requests_total{request="Fetch",version="12"} 3"#,
+            r#"requests_total{request="FetchConsumer",version="12"} 1"#,
+            r#"requests_total{request="FetchFollower",version="12"} 2"#,
         ];
         assert_reported(counters, &lines);
     }
