@@ -1,14 +1,14 @@
 //! Tells the active controller which of this broker's disks do not work and which leaders it cannot
 //! reach, and learns the other brokers' clocks in return. `controller/health.rs` has the rules.
 
-use std::cmp::Reverse;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 
+use super::disk_survey::DiskSurveyor;
 use super::{BrokerLifecycle, ReplicaFetchers};
-use ottla_base::common::{BrokerId, CompactSort, lock};
+use ottla_base::common::{BrokerId, lock};
 use ottla_base::env::Env;
 use ottla_config::BrokerConfig;
 use ottla_controller::{DiskReport, ReportHealthParams, ReportHealthResult};
@@ -111,40 +111,17 @@ impl HealthReporter {
         }
     }
 
-    async fn watch_disks(self: &Arc<Self>, env: &Env, config: &ArcSwap<BrokerConfig>) {
+    async fn watch_disks(&self, env: &Env, config: &ArcSwap<BrokerConfig>) {
+        let surveyor = Arc::new(Mutex::new(DiskSurveyor::new(self.lifecycle.id, &self.replicas)));
         loop {
-            if config.load().replication.balancer_enable {
-                let (reporter, percent) =
-                    (self.clone(), config.load().replication.balancer_disk_free_percent);
-                let report =
-                    env.tasks.spawn_blocking(move || reporter.measure_disks(percent as u64)).await;
+            let config = config.load_full();
+            if config.replication.balancer_enable {
+                let (surveyor, image) = (surveyor.clone(), self.committed_metadata.image());
+                let survey = move || lock(&surveyor).survey(&image, &config.replication);
+                let report = env.tasks.spawn_blocking(survey).await;
                 *lock(&self.disks) = report.ok();
             }
             env.clock.sleep(DISK_INTERVAL).await;
-        }
-    }
-
-    /// A new replica may be created in any directory, so the fullest one counts.
-    fn measure_disks(&self, free_percent: u64) -> DiskReport {
-        let dirs = Vec::from_iter(
-            self.replicas.log_dirs.describe(None).into_iter().filter_map(|it| it.online),
-        );
-        let rooms = dirs.iter().filter(|it| !it.is_cordoned && !it.refuses_new_logs).map(|it| {
-            it.space
-                .usable_bytes
-                .saturating_sub(it.reserve_bytes.max(it.space.total_bytes / 100 * free_percent))
-        });
-        let mut logs =
-            Vec::from_iter(dirs.iter().flat_map(|it| &it.logs).filter(|it| !it.is_future));
-        logs.compact_sort_by_key(|it| Reverse(it.size_bytes));
-        let image = self.committed_metadata.image();
-        let largest = logs.iter().take(DiskReport::LOGS_MAX).filter_map(|it| {
-            Some(((image.topics().id(&it.partition.topic)?, it.partition.partition), it.size_bytes))
-        });
-        DiskReport {
-            room_bytes: rooms.min().unwrap_or(0),
-            log_bytes: largest.collect(),
-            other_log_bytes: logs.get(DiskReport::LOGS_MAX).map_or(0, |it| it.size_bytes),
         }
     }
 

@@ -13,6 +13,7 @@
 //!   changes of the ISRs that it leads. `broker_peers.rs`: its connections to other brokers.
 //! - `log_reporter.rs`: how far a broker's logs go, for the elections that depend on it.
 //! - `health_reporter.rs`: its stalled disks and unreachable leaders, so that a leader gives way.
+//!   `disk_survey.rs`: how full its directories are, for the balancer.
 //! - `broker_watch.rs`: how a controller notices that a broker's process is gone.
 //! - `raft_transport.rs`: carries the quorum's messages in Kafka frames.
 //!
@@ -27,6 +28,7 @@ mod broker_peers;
 mod broker_watch;
 mod client;
 mod controller_registration;
+mod disk_survey;
 mod health_reporter;
 mod isr_reports;
 mod lifecycle;

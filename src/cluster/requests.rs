@@ -233,15 +233,21 @@ impl NodeRequest for ReportLogsParams {
 }
 
 fn to_broker_disks(report: &DiskReport) -> BrokerDisks {
-    let logs = report.log_bytes.iter().map(|(&(topic, partition_index), bytes)| LogSize {
+    let bytes = |count: u64| count.try_into().unwrap_or(i64::MAX);
+    let logs = report.log_sizes.iter().map(|(&(topic, partition_index), size)| LogSize {
         topic_id: topic.0,
         partition_index,
-        size_bytes: *bytes as i64,
+        size_bytes: bytes(size.size_bytes),
+        evictable_bytes: bytes(size.evictable_bytes),
     });
     BrokerDisks {
-        room_bytes: report.room_bytes.try_into().unwrap_or(i64::MAX),
+        room_bytes: bytes(report.space.replica_bytes_max),
         logs: logs.collect(),
-        other_log_bytes: report.other_log_bytes as i64,
+        other_log_bytes: bytes(report.other_log_bytes),
+        used_bytes: bytes(report.space.used_bytes),
+        capacity_bytes: bytes(report.space.capacity_bytes),
+        total_room_bytes: bytes(report.space.room_bytes),
+        stray_bytes: bytes(report.stray_bytes),
     }
 }
 

@@ -4,7 +4,7 @@
 //! function of the image ([`LeaderElection::pending_changes`]), so the changes that exceed the
 //! batch are left to a timer, and a new active controller finds them by itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::election::LeaderElection;
 use super::error::{BrokerRequestError, ControllerError};
@@ -44,6 +44,8 @@ pub struct ControllerSoftState {
     pub(super) returns: LeaderReturns,
     pub(super) logs: LogReports,
     pub(super) health: HealthReports,
+    /// Those that the balancer has given up.
+    pub(super) dead_brokers: BTreeSet<BrokerId>,
     pub(super) next_wait_warning: Option<Instant>,
     /// By broker epoch, when the brokers that are still active first asked to shut down.
     shutdown_requests: BTreeMap<i64, Instant>,

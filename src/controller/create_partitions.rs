@@ -7,11 +7,10 @@ use super::error::{
     SizeLimitError,
 };
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
-use super::placement;
+use super::placement::{self, ReplicaPlacer};
 use super::request::{CreatePartitionsParams, CreatePartitionsResult, NewPartitions};
 use super::restore_topics::first_epoch;
 use ottla_base::common::BrokerId;
-use ottla_base::env::Random;
 use ottla_metadata::{Image, TopicImage};
 use ottla_protocol::records::metadata::MetadataRecord;
 
@@ -21,10 +20,10 @@ impl ControllerRequest for CreatePartitionsParams {
     fn plan(
         &self,
         image: &Image,
-        _soft: &mut ControllerSoftState,
+        soft: &mut ControllerSoftState,
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
-        let random = Random::seeded(cx.seed);
+        let placer = ReplicaPlacer::new(image, soft, cx.seed);
         let topics = distinct_topics(&self.topics, |topic| &topic.name);
         let added = |topic: &NewPartitions| {
             image
@@ -41,7 +40,7 @@ impl ControllerRequest for CreatePartitionsParams {
             let result = if is_repeated {
                 Err(InvalidRequestError::DuplicateTopic.into())
             } else {
-                add_partitions(image, topic, &random, cx)
+                add_partitions(image, topic, &placer, cx)
             };
             let result = result.and_then(|records| {
                 self.quota.charge(records.len())?;
@@ -74,7 +73,7 @@ fn reject_all(
 fn add_partitions(
     image: &Image,
     request: &NewPartitions,
-    random: &Random,
+    placer: &ReplicaPlacer<'_>,
     cx: &ControllerContext<'_>,
 ) -> Result<Vec<MetadataRecord>, ControllerError> {
     let topic = image.topic(&request.name).ok_or(ControllerError::UnknownTopic)?;
@@ -98,7 +97,7 @@ fn add_partitions(
     let factor = topic.replication_factor() as i32;
     let partitions = match &request.assignments {
         Some(assignments) => validate_assignments(image, topic, added, assignments)?,
-        None => placement::place_replicas(image, current, added, factor, random)?,
+        None => placer.place(current, added, factor)?,
     };
     let epoch = first_epoch(&topic.name, topic.id, cx);
     Ok(placement::new_partition_records(image, topic.id, current, partitions, epoch)?)

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use indexmap::IndexMap;
 
+use super::PartitionCountError;
 use super::brokers::ControllerSoftState;
 use super::config::ProposedConfigs;
 use super::error::{
@@ -11,10 +12,10 @@ use super::error::{
     ReplicaAssignmentError, SizeLimitError,
 };
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
+use super::placement::{self, ReplicaPlacer};
 use super::request::{CreateTopicResult, CreateTopicsParams, CreatedTopic, NewTopic};
 use super::restore_topics::first_epoch;
 use super::topic_name::{self, Collisions};
-use super::{PartitionCountError, placement};
 use ottla_base::common::{BrokerId, TopicId, TopicName};
 use ottla_base::env::Random;
 use ottla_metadata::{
@@ -34,10 +35,10 @@ impl ControllerRequest for CreateTopicsParams {
     fn plan(
         &self,
         image: &Image,
-        _soft: &mut ControllerSoftState,
+        soft: &mut ControllerSoftState,
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
-        let random = Random::seeded(cx.seed);
+        let placer = ReplicaPlacer::new(image, soft, cx.seed);
         let topics = distinct_topics(&self.topics, |topic| &topic.name);
         let unique_topics = topics.iter().filter(|(_, is_repeated)| !is_repeated);
         let total: i64 = unique_topics.map(|(topic, _)| requested_partition_count(topic, cx)).sum();
@@ -54,7 +55,7 @@ impl ControllerRequest for CreateTopicsParams {
             let result = if is_repeated {
                 Err(InvalidRequestError::DuplicateTopic.into())
             } else {
-                create_topic(image, topic, &collisions, cx, &random)
+                create_topic(image, topic, &collisions, cx, &placer)
             };
             let result = result.and_then(|(created, records)| {
                 self.quota.charge(created.partitions as usize)?;
@@ -107,7 +108,7 @@ fn create_topic(
     topic: &NewTopic,
     collisions: &Collisions,
     cx: &ControllerContext<'_>,
-    random: &Random,
+    placer: &ReplicaPlacer<'_>,
 ) -> Result<(CreatedTopic, Vec<MetadataRecord>), ControllerError> {
     let name = &topic.name;
     if **name == *METADATA_TOPIC {
@@ -123,14 +124,14 @@ fn create_topic(
     collisions.check(name)?;
     let configs = validate_configs(image, topic, cx)?;
     let partitions = if topic.assignments.is_empty() {
-        place_automatically(image, topic, cx, random)?
+        place_automatically(topic, cx, placer)?
     } else {
         validate_assignments(image, topic)?
     };
     let reused_id = cx.inputs.deleted_topics.as_ref().and_then(|it| it.reusable_id(name));
     let reused_id = reused_id.filter(|id| image.topics().by_id(*id).is_none());
     let reused_id = reused_id.filter(|id| !image.remote().deleted_topics.contains(id));
-    let id = reused_id.unwrap_or_else(|| generate_topic_id(image, random));
+    let id = reused_id.unwrap_or_else(|| generate_topic_id(image, &placer.random));
     let created = CreatedTopic {
         id,
         partitions: partitions.len() as i32,
@@ -195,10 +196,9 @@ fn validate_configs(
 }
 
 fn place_automatically(
-    image: &Image,
     topic: &NewTopic,
     cx: &ControllerContext<'_>,
-    random: &Random,
+    placer: &ReplicaPlacer<'_>,
 ) -> Result<Vec<Vec<BrokerId>>, ControllerError> {
     if topic.replication_factor < -1 || topic.replication_factor == 0 {
         return Err(PlacementError::NotPositive.into());
@@ -211,7 +211,7 @@ fn place_automatically(
     let partitions = or_default(topic.partitions, cx.inputs.num_partitions);
     let replication_factor =
         or_default(topic.replication_factor.into(), cx.inputs.default_replication_factor);
-    Ok(placement::place_replicas(image, 0, partitions, replication_factor, random)?)
+    Ok(placer.place(0, partitions, replication_factor)?)
 }
 
 fn validate_assignments(

@@ -82,8 +82,8 @@ mod wait_warnings;
 
 pub use alter_configs::{ConfigOperation, parse_node_id};
 pub use balance::{
-    Balancer, BalancerInput, BalancerStatus, DiskReport, PlanBroker, PlanPartition, PlanScope,
-    ReadDiskReportsParams, plan_replicas,
+    Balancer, BalancerInput, BalancerStatus, DiskReport, LogSize, PlanBroker, PlanPartition,
+    PlanScope, PlanSpace, ReadDiskReportsParams, plan_replicas,
 };
 pub use bootstrap::{
     FEATURES, FeatureLevels, GROUP_FEATURE, KRAFT_FEATURE, METADATA_FEATURE, SHARE_FEATURE,

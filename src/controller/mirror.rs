@@ -14,12 +14,11 @@ use super::error::{
     ControllerError, InvalidRequestError, MirrorError, PartitionCountError, SizeLimitError,
 };
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
-use super::placement;
+use super::placement::{self, ReplicaPlacer};
 use super::restore_topics::first_epoch;
 use super::topic_name::{Collisions, check_topic_name};
 use super::update_features::find_node_without;
 use ottla_base::common::{LeaderEpoch, TopicId};
-use ottla_base::env::Random;
 use ottla_metadata::{
     Image, METADATA_TOPIC, METADATA_TOPIC_ID, MIRROR_FEATURE, PartitionRegistration, TopicImage,
     is_internal_topic,
@@ -73,7 +72,7 @@ impl ControllerRequest for MirrorTopicsParams {
     fn plan(
         &self,
         image: &Image,
-        _soft: &mut ControllerSoftState,
+        soft: &mut ControllerSoftState,
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
         if let Err(error) = self.validate(image, cx) {
@@ -84,8 +83,8 @@ impl ControllerRequest for MirrorTopicsParams {
             image.topics(),
             cx.inputs.letter_case,
         );
-        let random = Random::seeded(cx.seed);
-        let planner = Planner { request: self, image, cx, collisions, random };
+        let placer = ReplicaPlacer::new(image, soft, cx.seed);
+        let planner = Planner { request: self, image, cx, collisions, placer };
         let mut plan = ControllerResult::without_records(Ok(None));
         let mut results = Vec::new();
         for topic in &self.topics {
@@ -136,7 +135,7 @@ struct Planner<'a> {
     image: &'a Image,
     cx: &'a ControllerContext<'a>,
     collisions: Collisions,
-    random: Random,
+    placer: ReplicaPlacer<'a>,
 }
 
 impl Planner<'_> {
@@ -149,7 +148,7 @@ impl Planner<'_> {
         }
         let start = self.image.next_producer_id();
         if start < OWN_IDS_MIN {
-            let end = OWN_IDS_MIN + self.random.below(OWN_IDS_SPREAD) as i64;
+            let end = OWN_IDS_MIN + self.placer.random.below(OWN_IDS_SPREAD) as i64;
             records.push(MetadataRecord::from(ProducerIdsRecord {
                 broker_id: self.cx.inputs.node_id.0,
                 broker_epoch: -1,
@@ -218,14 +217,14 @@ impl Planner<'_> {
     fn create(&self, source: &SourceTopic) -> Records {
         self.collisions.check(&source.name)?;
         let id = match TopicId(source.topic_id) {
-            TopicId::NONE => generate_topic_id(self.image, &self.random),
+            TopicId::NONE => generate_topic_id(self.image, &self.placer.random),
             id => id,
         };
         if let Some(other) = self.image.topics().by_id(id) {
             return Err(ControllerError::TopicExists(other.name.clone()));
         }
         let folder_id = match self.image.uploads_mirrors() {
-            true => self.random.uuid(),
+            true => self.placer.random.uuid(),
             false if self.image.remote().deleted_topics.contains(&id) => {
                 return Err(MirrorError::Unpurged.into());
             }
@@ -255,7 +254,7 @@ impl Planner<'_> {
             return Ok(Vec::new());
         }
         let count = added.len() as i32;
-        let replicas = placement::place_replicas(self.image, first, count, factor, &self.random)?;
+        let replicas = self.placer.place(first, count, factor)?;
         let epoch_min = first_epoch(&source.name, id, self.cx);
         let mut records =
             placement::new_partition_records(self.image, id, first, replicas, epoch_min)?;

@@ -1,10 +1,11 @@
 //! Replica placement for new partitions, and validation of manual assignments.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use uuid::Uuid;
 
+use super::brokers::ControllerSoftState;
 use super::error::{PlacementError, ReplicaAssignmentError};
 use super::log_reports::EPOCH_MARGIN;
 use ottla_base::common::{BrokerId, LeaderEpoch, TopicId};
@@ -12,47 +13,65 @@ use ottla_base::env::Random;
 use ottla_metadata::{BrokerRegistration, Image, PartitionRegistration};
 use ottla_protocol::records::metadata::MetadataRecord;
 
-/// Returns `count` lists of `replication_factor` brokers, for the partitions numbered from `start`.
-///
-/// Replicas are spread over racks first, then over the brokers of each rack. The leader (the first
-/// replica) rotates. A fenced broker is used only when its rack has no other left, and never as the
-/// leader, and so is one in maintenance. A retired broker, or one in controlled shutdown, is not used.
-pub(super) fn place_replicas(
-    image: &Image,
-    start: i32,
-    count: i32,
-    replication_factor: i32,
-    random: &Random,
-) -> Result<Vec<Vec<BrokerId>>, PlacementError> {
-    let requested = replication_factor;
-    let marks = image.node_marks();
-    let is_usable = |broker: &&Arc<BrokerRegistration>| {
-        !broker.is_cordoned()
-            && !marks.is_retired(broker.id)
-            && (broker.is_fenced || !broker.in_controlled_shutdown)
-    };
-    let usable: Vec<_> = image.brokers().filter(is_usable).collect();
-    let replica_count = match usize::try_from(requested) {
-        Ok(replica_count) if replica_count > 0 => replica_count,
-        _ => return Err(PlacementError::NotPositive),
-    };
-    if usable.iter().all(|broker| broker.is_fenced) {
-        return Err(PlacementError::AllFenced(requested));
+pub(super) struct ReplicaPlacer<'a> {
+    image: &'a Image,
+    dead_brokers: &'a BTreeSet<BrokerId>,
+    pub random: Random,
+}
+
+impl<'a> ReplicaPlacer<'a> {
+    pub fn new(image: &'a Image, soft: &'a ControllerSoftState, seed: u64) -> Self {
+        Self { image, dead_brokers: &soft.dead_brokers, random: Random::seeded(seed) }
     }
-    if replica_count > usable.len() {
-        return Err(PlacementError::TooFewBrokers { requested, brokers: usable.len() });
+
+    /// Returns `count` lists of `replication_factor` brokers, for the partitions numbered from `start`.
+    ///
+    /// Replicas are spread over racks first, then over the brokers of each rack. The leader (the first
+    /// replica) rotates. A fenced broker is used only when its rack has no other left, and never as the
+    /// leader, and so is one in maintenance. One that the balancer has given up is used only when there are
+    /// too few others. A retired broker, or one in controlled shutdown, is not used.
+    pub fn place(
+        &self,
+        start: i32,
+        count: i32,
+        replication_factor: i32,
+    ) -> Result<Vec<Vec<BrokerId>>, PlacementError> {
+        let Self { image, dead_brokers, random } = self;
+        let requested = replication_factor;
+        let marks = image.node_marks();
+        let is_usable = |broker: &&Arc<BrokerRegistration>| {
+            !broker.is_cordoned()
+                && !marks.is_retired(broker.id)
+                && (broker.is_fenced || !broker.in_controlled_shutdown)
+        };
+        let mut usable: Vec<_> = image.brokers().filter(is_usable).collect();
+        let replica_count = match usize::try_from(requested) {
+            Ok(replica_count) if replica_count > 0 => replica_count,
+            _ => return Err(PlacementError::NotPositive),
+        };
+        if usable.iter().all(|broker| broker.is_fenced) {
+            return Err(PlacementError::AllFenced(requested));
+        }
+        if replica_count > usable.len() {
+            return Err(PlacementError::TooFewBrokers { requested, brokers: usable.len() });
+        }
+        if replica_count > 1 && !image.has_replication() {
+            return Err(PlacementError::ReplicationDisabled(requested));
+        }
+        let is_alive =
+            |it: &&Arc<BrokerRegistration>| !it.is_fenced || !dead_brokers.contains(&it.id);
+        if usable.iter().copied().filter(is_alive).count() >= replica_count {
+            usable.retain(is_alive);
+        }
+        let is_resting = |it: &BrokerRegistration| it.is_fenced || marks.is_in_maintenance(it.id);
+        let racks = match usable.iter().all(|it| is_resting(it)) {
+            true => RackList::from_brokers(&usable, |it| it.is_fenced, random),
+            false => RackList::from_brokers(&usable, is_resting, random),
+        };
+        Ok((start..start + count)
+            .map(|partition| racks.place_partition(partition as usize, replica_count))
+            .collect())
     }
-    if replica_count > 1 && !image.has_replication() {
-        return Err(PlacementError::ReplicationDisabled(requested));
-    }
-    let is_resting = |it: &BrokerRegistration| it.is_fenced || marks.is_in_maintenance(it.id);
-    let racks = match usable.iter().all(|it| is_resting(it)) {
-        true => RackList::from_brokers(&usable, |it| it.is_fenced, random),
-        false => RackList::from_brokers(&usable, is_resting, random),
-    };
-    Ok((start..start + count)
-        .map(|partition| racks.place_partition(partition as usize, replica_count))
-        .collect())
 }
 
 struct RackList {

@@ -9,9 +9,8 @@ use std::sync::Mutex;
 use super::brokers::ControllerSoftState;
 use super::error::ControllerError;
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
-use super::placement;
+use super::placement::{self, ReplicaPlacer};
 use ottla_base::common::{IntoBTree, LeaderEpoch, TopicId, TopicName, lock};
-use ottla_base::env::Random;
 use ottla_metadata::{ConfigResourceType, Configs, Image, PartitionRegistration, TopicImage};
 use ottla_protocol::records::metadata::{
     ConfigRecord, MetadataRecord, ProducerIdsRecord, RemoveTopicRecord, TopicRecord,
@@ -95,17 +94,17 @@ impl ControllerRequest for RestoreTopicsParams {
     fn plan(
         &self,
         image: &Image,
-        _soft: &mut ControllerSoftState,
+        soft: &mut ControllerSoftState,
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
-        let random = Random::seeded(cx.seed);
+        let placer = ReplicaPlacer::new(image, soft, cx.seed);
         let names = BTreeSet::from_iter(self.topics.iter().map(|topic| &topic.name));
         let is_surplus = |topic: &TopicImage| !topic.is_internal() && !names.contains(&topic.name);
         let surplus = Vec::from_iter(image.topics().iter().filter(|topic| is_surplus(topic)));
         let remove = |id: TopicId| MetadataRecord::from(RemoveTopicRecord { topic_id: id.0 });
         let mut records = Vec::from_iter(surplus.iter().map(|topic| remove(topic.id)));
         for topic in &self.topics {
-            if let Err(error) = topic.add_partition_records(image, &random, &mut records) {
+            if let Err(error) = topic.add_partition_records(image, &placer, &mut records) {
                 return ControllerResult::from_error(error);
             }
             topic.add_config_records(image, &mut records);
@@ -133,7 +132,7 @@ impl RestoredTopic {
     fn add_partition_records(
         &self,
         image: &Image,
-        random: &Random,
+        placer: &ReplicaPlacer<'_>,
         records: &mut Vec<MetadataRecord>,
     ) -> Result<(), ControllerError> {
         let Self { name, leader_epoch, .. } = self;
@@ -162,7 +161,7 @@ impl RestoredTopic {
         if count < self.partitions {
             let factor = live.map_or(self.replication_factor, |it| it.replication_factor() as i32);
             let added = self.partitions - count;
-            let replicas = placement::place_replicas(image, count, added, factor, random)?;
+            let replicas = placer.place(count, added, factor)?;
             records.extend(placement::new_partition_records(
                 image,
                 id,

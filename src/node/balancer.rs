@@ -42,7 +42,7 @@ async fn balance_while_enabled(
     let mut balancer = Balancer::default();
     loop {
         let config = Some(apis.config.load_full())
-            .filter(|it| it.replication.balancer_enable || balancer.move_count() > 0)?;
+            .filter(|it| it.replication.balancer_enable || balancer.has_effects())?;
         // A test's call holds the balancer like a client, because it works on the present replicas.
         let pass = match test_hooks {
             Some(hooks) => hooks.gate.admit(ApiKey::AlterPartitionReassignments).await,

@@ -69,7 +69,7 @@ pub use fetch::{
 pub use gauges::count_partitions_with_late_transactions;
 pub use housekeeping::HousekeepingIntervals;
 pub use log_dirs::{
-    AssignDirsCallback, DirectorySettings, DirectoryState, LogDirDescription,
+    AssignDirsCallback, DirectorySettings, DirectoryState, LogDirDescription, OnlineDirDescription,
     ReportFailedDirsCallback, is_assigned_directory,
 };
 pub use memory::ReplicaMemoryLimits;

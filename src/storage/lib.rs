@@ -49,7 +49,7 @@ pub use clean::{
     CleanBounds, CleanError, CleanLimits, CleanStats, CleanView, CleanableRange, CleanedSegment,
     CleanerHooks, Completeness, LogCopy, Reliance, Sequel, clean,
 };
-pub use directory::cut_records::CUT_RECORDS_DIR_NAME;
+pub use directory::cut_records::{CUT_RECORDS_DIR_NAME, Leftovers};
 pub use directory::dir_checkpoints::CheckpointRow;
 pub use directory::locked_dir::{LOCK_FILE, LockedDir, LogDirSummary};
 pub use directory::log_dir::{DeletedLog, LogDir, LogDirOptions, LogDirOwner, META_PROPERTIES};

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use serde::Serialize;
 
 use super::admin::Admin;
 use super::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
 use super::{Exception, Output, ToolError, ToolResult, java};
 use ottla_base::common::TopicPartition;
+use ottla_protocol::messages::describe_log_dirs::DescribeLogDirsResult;
 
 const ABOUT: &str = "Shows what the log directories of brokers hold.";
 const OPTIONS: &[OptionSpec] = &[

@@ -11,7 +11,8 @@ use crate::error_mapping::node_result;
 use ottla_base::common::{BrokerId, IntoBTree, LeaderEpoch, TopicId};
 use ottla_controller::{
     BrokerHeartbeatParams, BrokerHeartbeatResult, CordonDirectoriesParams, DiskReport,
-    FailDirectoriesParams, RaiseSchemaIdsParams, ReportHealthParams, ReportLogsParams,
+    FailDirectoriesParams, LogSize, PlanSpace, RaiseSchemaIdsParams, ReportHealthParams,
+    ReportLogsParams,
 };
 use ottla_metadata::{LogCompleteness, LogReport};
 use ottla_protocol::error::ErrorCode;
@@ -110,12 +111,23 @@ async fn report_health(
 
 fn to_disk_report(disks: &BrokerDisks) -> DiskReport {
     let bytes = |count: i64| count.max(0).unsigned_abs();
-    let logs = disks.logs.iter().take(DiskReport::LOGS_MAX);
+    let logs = disks.logs.iter().take(DiskReport::LOGS_MAX).map(|it| {
+        let size = LogSize {
+            size_bytes: bytes(it.size_bytes),
+            evictable_bytes: bytes(it.evictable_bytes),
+        };
+        ((TopicId(it.topic_id), it.partition_index), size)
+    });
     DiskReport {
-        room_bytes: bytes(disks.room_bytes),
-        log_bytes: logs
-            .map(|it| ((TopicId(it.topic_id), it.partition_index), bytes(it.size_bytes)))
-            .into_btree_map(),
+        // A broker before 0.5.0 tells only the room of its fullest directory.
+        space: PlanSpace {
+            used_bytes: bytes(disks.used_bytes),
+            capacity_bytes: bytes(disks.capacity_bytes.max(disks.room_bytes)),
+            room_bytes: bytes(disks.total_room_bytes.max(disks.room_bytes)),
+            replica_bytes_max: bytes(disks.room_bytes),
+        },
+        stray_bytes: bytes(disks.stray_bytes),
+        log_sizes: logs.into_btree_map(),
         other_log_bytes: bytes(disks.other_log_bytes),
     }
 }

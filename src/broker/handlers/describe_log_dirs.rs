@@ -30,8 +30,12 @@ impl Handler for DescribeLogDirsRequest {
             let paths = wants_set_aside.then(|| replicas.log_dirs.set_aside_paths());
             (replicas.log_dirs.describe(filter.as_ref()), paths)
         });
-        let (dirs, paths) =
+        let (mut dirs, paths) =
             task.await.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
+        if !call.request.wants_evictable {
+            let logs = dirs.iter_mut().flat_map(|it| &mut it.online).flat_map(|it| &mut it.logs);
+            logs.for_each(|it| it.evictable_bytes = 0);
+        }
         let has_cordons = supports_cordons(&broker.image());
         let results = dirs.into_iter().map(|dir| dir_result(dir, has_cordons)).collect();
         let paths = paths.iter().flatten().map(|it| wire_str(it)).collect();
@@ -65,6 +69,7 @@ fn partition_result(log: &LogDescription) -> DescribeLogDirsPartition {
     DescribeLogDirsPartition::default()
         .with_partition_index(log.partition.partition)
         .with_partition_size(i64::try_from(log.size_bytes).unwrap_or(i64::MAX))
+        .with_evictable_bytes(i64::try_from(log.evictable_bytes).unwrap_or(i64::MAX))
         .with_offset_lag(log.offset_lag)
         .with_is_future_key(log.is_future)
 }

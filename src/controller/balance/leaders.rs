@@ -27,7 +27,7 @@ pub(super) fn spread_leaders(topics: &mut [Vec<Item>], places: &[Place]) {
 impl Spreader<'_> {
     /// The places that may take over from the item's leader.
     fn successors(&self, item: &Item) -> impl Iterator<Item = usize> {
-        let is_open = |place: usize| self.places[place].access == Access::Open;
+        let is_open = |place: usize| item.access(self.places, place) == Access::Open;
         let followers = item.places.iter().skip(1).copied();
         followers.filter(move |it| !item.is_pinned && is_open(item.places[0]) && is_open(*it))
     }

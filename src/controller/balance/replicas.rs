@@ -1,8 +1,16 @@
-//! Chooses the brokers of each partition. Each first gets places that it may have. Single replicas then
-//! step from fuller to emptier places, for as long as that makes them more even.
+//! Chooses the brokers of each partition. Each first gets places that it may have. Overfull places
+//! then give their largest replicas away. At last, single replicas step from places with more to places
+//! with fewer, for as long as that makes them more even.
 
+use std::cmp::Reverse;
+
+use super::fills::Fills;
 use super::loads::{Load, Loads};
 use super::plan::{Access, Item, Place, PlanScope};
+use ottla_base::common::CompactSort;
+
+/// A replica below this fraction of the mean size on its place would not relieve that.
+const RELIEF_SIZE_DIVISOR: u64 = 10;
 
 /// Which steps are taken. In this order, a later step seldom makes an earlier one needless.
 #[derive(Clone, Copy)]
@@ -19,6 +27,7 @@ struct Spreader<'a> {
     /// The open places of each rack that has any.
     racks: Vec<Vec<usize>>,
     loads: Loads,
+    fills: Fills,
     scope: PlanScope,
     /// What the open places have on average, of the present topic and in all.
     topic_mean: f64,
@@ -39,6 +48,7 @@ pub(super) fn spread_replicas(topics: &mut [Vec<Item>], places: &mut [Place], sc
     let loads = Loads::new(places.len(), topics.iter().flat_map(|it| used_places(it)));
     let mut spreader = Spreader {
         untried: vec![Vec::new(); places.len()],
+        fills: Fills::new(places),
         places,
         racks,
         loads,
@@ -49,6 +59,10 @@ pub(super) fn spread_replicas(topics: &mut [Vec<Item>], places: &mut [Place], sc
     for items in &mut *topics {
         spreader.loads.begin_topic(used_places(items));
         items.iter_mut().filter(|it| !it.is_pinned).for_each(|item| spreader.settle(item));
+    }
+    spreader.fills.update_ceiling(spreader.places);
+    if scope != PlanScope::Necessary {
+        spreader.relieve_overfull_places(topics);
     }
     spreader.total_mean = spreader.mean(|it| it.total);
     for stage in [Stage::TopicMean, Stage::TotalMean, Stage::All] {
@@ -83,24 +97,37 @@ impl Spreader<'_> {
     }
 
     fn can_take(&self, item: &Item, place: usize) -> bool {
-        !item.places.contains(&place)
-            && (item.size_bytes < self.places[place].room_bytes || item.origins.contains(&place))
+        let space = self.places[place].space;
+        let fits = item.size_bytes < space.room_bytes.min(space.replica_bytes_max);
+        !item.places.contains(&place) && (fits || item.origins.contains(&place))
+    }
+
+    fn can_step_to(&self, item: &Item, place: usize) -> bool {
+        self.can_take(item, place) && !item.offline.contains(&place)
+    }
+
+    /// Whether a step leaves the item as well spread over the racks as it is.
+    fn keeps_spread(&self, item: &Item, from: usize, to: usize) -> bool {
+        self.places[to].rack == self.places[from].rack
+            || self.count_in_rack(&item.places, to) < self.count_in_rack(&item.places, from)
     }
 
     /// An old replica frees its space only after its move, so only new ones count.
     fn add(&mut self, item: &mut Item, place: usize) {
         item.places.push(place);
         self.loads.add(place);
+        self.fills.add(place, item.size_bytes);
         if !item.origins.contains(&place) {
-            self.places[place].room_bytes -= item.size_bytes;
+            self.places[place].space.room_bytes -= item.size_bytes;
         }
     }
 
     fn remove(&mut self, item: &mut Item, place: usize) {
         item.places.retain(|it| *it != place);
         self.loads.remove(place);
+        self.fills.remove(place, item.size_bytes);
         if !item.origins.contains(&place) {
-            self.places[place].room_bytes += item.size_bytes;
+            self.places[place].space.room_bytes += item.size_bytes;
         }
     }
 
@@ -108,7 +135,7 @@ impl Spreader<'_> {
         let count = |place: &usize| self.count_in_rack(&item.places, *place);
         let count_max = item.places.iter().map(count).max().unwrap_or(0);
         item.factor == item.places.len()
-            && item.places.iter().all(|it| self.places[*it].access != Access::Leaving)
+            && item.places.iter().all(|it| item.access(self.places, *it) != Access::Leaving)
             && (count_max == 1 || self.racks.iter().all(|rack| count(&rack[0]) + 1 >= count_max))
     }
 
@@ -129,7 +156,8 @@ impl Spreader<'_> {
 
     /// The lowest is the best next place for `item`.
     fn rank(&self, item: &Item, place: usize) -> impl Ord + use<> {
-        let (access, needs_copy) = (self.places[place].access, !item.origins.contains(&place));
+        let (access, needs_copy) =
+            (item.access(self.places, place), !item.origins.contains(&place));
         (
             access == Access::Leaving,
             needs_copy && self.scope == PlanScope::Necessary,
@@ -137,8 +165,50 @@ impl Spreader<'_> {
             access == Access::Closed && item.factor < item.origins.len(),
             self.count_in_rack(&item.places, place),
             needs_copy,
+            needs_copy && !self.fills.is_below_ceiling(place, item.size_bytes),
             self.loads.of(place),
         )
+    }
+
+    fn relieve_overfull_places(&mut self, topics: &mut [Vec<Item>]) {
+        let open = self.racks.iter().flatten().copied();
+        let mut overfull = Vec::from_iter(open.filter(|it| self.fills.is_overfull(*it)));
+        if overfull.is_empty() {
+            return;
+        }
+        let mut items = Vec::from_iter(topics.iter_mut().flatten());
+        items.compact_sort_by_key(|it| Reverse(it.size_bytes));
+        let mut indexes_by_place = vec![Vec::new(); self.places.len()];
+        for (index, item) in items.iter().enumerate().filter(|(_, it)| !it.is_pinned) {
+            item.places.iter().for_each(|place| indexes_by_place[*place].push(index));
+        }
+        overfull.compact_sort_by(|a, b| self.fills.with(*b, 0).total_cmp(&self.fills.with(*a, 0)));
+        for from in overfull {
+            let mean_bytes =
+                self.places[from].space.used_bytes / u64::from(self.loads.of(from).total.max(1));
+            for &index in &indexes_by_place[from] {
+                let item = &mut *items[index];
+                if item.size_bytes <= mean_bytes / RELIEF_SIZE_DIVISOR
+                    || self.fills.is_below_ceiling(from, 0)
+                {
+                    break;
+                }
+                if let Some(to) = self.find_relief(item, from) {
+                    self.loads.begin_topic(item.places.iter().copied());
+                    self.remove(item, from);
+                    self.add(item, to);
+                }
+            }
+        }
+    }
+
+    /// The place that is emptiest with the item.
+    fn find_relief(&self, item: &Item, from: usize) -> Option<usize> {
+        let fill = |place: &usize| self.fills.with(*place, item.size_bytes);
+        let open = self.racks.iter().flatten().copied();
+        open.filter(|to| self.fills.relieves(from, *to, item.size_bytes))
+            .filter(|to| self.can_step_to(item, *to) && self.keeps_spread(item, from, *to))
+            .min_by(|a, b| fill(a).total_cmp(&fill(b)))
     }
 
     /// Returns the places that have any replica which may step. New replicas come last, to be taken first.
@@ -148,7 +218,7 @@ impl Spreader<'_> {
             for (index, item) in items.iter().enumerate().filter(|(_, it)| !it.is_pinned) {
                 for &place in &item.places {
                     if item.origins.contains(&place) != is_new
-                        && self.places[place].access == Access::Open
+                        && item.access(self.places, place) == Access::Open
                     {
                         sources.extend(self.untried[place].is_empty().then_some(place));
                         self.untried[place].push(index);
@@ -192,21 +262,19 @@ impl Spreader<'_> {
             .collect()
     }
 
-    /// The emptiest place that leaves the item as well spread over the racks as it is.
+    /// The place with the lowest load that the item may step to.
     fn find_step(&self, item: &Item, from: usize, floors: &[Load], stage: Stage) -> Option<usize> {
         let is_better = |load| self.allows(stage, self.loads.of(from), load);
-        let keeps_spread = |to: usize| {
-            self.places[to].rack == self.places[from].rack
-                || self.count_in_rack(&item.places, to) < self.count_in_rack(&item.places, from)
-        };
-        let racks = self
-            .racks
-            .iter()
-            .zip(floors)
-            .filter(|(rack, floor)| is_better(**floor) && keeps_spread(rack[0]));
+        let racks =
+            self.racks.iter().zip(floors).filter(|(rack, floor)| {
+                is_better(**floor) && self.keeps_spread(item, from, rack[0])
+            });
         let places = racks.flat_map(|(rack, _)| rack).copied();
         places
-            .filter(|it| is_better(self.loads.of(*it)) && self.can_take(item, *it))
+            .filter(|it| is_better(self.loads.of(*it)))
+            .filter(|it| {
+                self.fills.is_below_ceiling(*it, item.size_bytes) && self.can_step_to(item, *it)
+            })
             .min_by_key(|it| self.loads.of(*it))
     }
 }

@@ -1,8 +1,9 @@
 //! What the balancer asks of the controller.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::plan::PlanSpace;
 use crate::brokers::ControllerSoftState;
 use crate::election::LeaderElection;
 use crate::machine::{ControllerContext, ControllerRequest, ControllerResult};
@@ -14,12 +15,28 @@ use ottla_metadata::Image;
 /// What a broker says of its disks while the balancer is on.
 #[derive(Debug, Clone, Default)]
 pub struct DiskReport {
-    /// What new replicas may fill of the fullest directory that takes any.
-    pub room_bytes: u64,
-    /// The sizes of the largest logs.
-    pub log_bytes: BTreeMap<(TopicId, i32), u64>,
+    /// That of the directories which take new replicas. The broker chooses among them.
+    pub space: PlanSpace,
+    /// What stray logs take there.
+    pub stray_bytes: u64,
+    /// The largest logs.
+    pub log_sizes: BTreeMap<(TopicId, i32), LogSize>,
     /// No other log is larger.
     pub other_log_bytes: u64,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub struct LogSize {
+    pub size_bytes: u64,
+    /// The part that a crowded disk leaves to the bucket.
+    pub evictable_bytes: u64,
+}
+
+impl LogSize {
+    /// The space that a replica needs.
+    pub fn kept_bytes(self) -> u64 {
+        self.size_bytes.saturating_sub(self.evictable_bytes)
+    }
 }
 
 impl DiskReport {
@@ -56,6 +73,8 @@ pub(super) struct Move {
 #[derive(Default)]
 pub struct AlterMovesParams {
     pub(super) moves: Vec<Move>,
+    /// New partitions avoid these.
+    pub(super) dead_brokers: BTreeSet<BrokerId>,
 }
 
 impl AlterMovesParams {
@@ -73,6 +92,7 @@ impl ControllerRequest for AlterMovesParams {
         soft: &mut ControllerSoftState,
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<()> {
+        soft.dead_brokers.clone_from(&self.dead_brokers);
         let election = LeaderElection::new(image, soft, cx);
         let records = self.moves.iter().filter_map(|next| {
             let topic = image.topics().by_id(next.topic_id)?;

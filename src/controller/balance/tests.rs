@@ -40,6 +40,7 @@ impl Cluster {
                 partitions.push(PlanPartition {
                     topic,
                     replicas,
+                    offline: Vec::new(),
                     factor,
                     size_bytes: random.below(100),
                     is_pinned: false,
@@ -49,7 +50,7 @@ impl Cluster {
         let brokers = brokers.map(|id| PlanBroker {
             id: BrokerId(id as i32),
             rack: None,
-            room_bytes: Some(u64::MAX),
+            space: Some(PlanSpace::UNLIMITED),
         });
         Self { brokers: brokers.collect(), partitions }
     }
@@ -88,6 +89,44 @@ impl Cluster {
                     .filter(|id| !old.replicas.contains(id))
                     .map(|id| (*id, new.size_bytes))
             })
+            .collect()
+    }
+
+    /// Gives each broker a disk of `capacity_bytes`, with its present replicas on it.
+    fn with_disks(mut self, capacity_bytes: impl Fn(BrokerId) -> u64) -> Self {
+        for broker in &mut self.brokers {
+            let own = self.partitions.iter().filter(|it| it.replicas.contains(&broker.id));
+            let (used_bytes, capacity_bytes) =
+                (own.map(|it| it.size_bytes).sum(), capacity_bytes(broker.id));
+            let space = PlanSpace::new(used_bytes, capacity_bytes.saturating_sub(used_bytes));
+            broker.space = Some(PlanSpace { capacity_bytes, ..space });
+        }
+        self
+    }
+
+    /// One broker for each list, with a partition of its own topic for each size.
+    fn of_sizes(sizes: &[&[u64]]) -> Self {
+        let ids = || (0..).map(BrokerId).zip(sizes);
+        let partitions = ids().flat_map(|(id, sizes)| sizes.iter().map(move |it| (id, *it)));
+        let partitions =
+            partitions.zip(NAMES.iter().cycle()).map(|((id, size_bytes), topic)| PlanPartition {
+                topic,
+                replicas: vec![id],
+                offline: Vec::new(),
+                factor: 1,
+                size_bytes,
+                is_pinned: false,
+            });
+        let brokers = ids().map(|(id, _)| PlanBroker { id, rack: None, space: None });
+        Self { brokers: brokers.collect(), partitions: partitions.collect() }.with_disks(|_| 100)
+    }
+
+    fn used_bytes(&self) -> Vec<u64> {
+        self.clone()
+            .with_disks(|_| 0)
+            .brokers
+            .iter()
+            .map(|it| it.space.unwrap().used_bytes)
             .collect()
     }
 
@@ -162,13 +201,16 @@ fn a_necessary_plan_copies_only_what_is_missing() {
 fn no_broker_gets_more_than_its_room_and_a_pinned_partition_stays() {
     for_each_seed(|random| {
         let mut before = Cluster::random(random, 3, 4, 1..7);
-        before.brokers.iter_mut().for_each(|it| it.room_bytes = random.below(600).checked_sub(100));
+        before.brokers.iter_mut().for_each(|it| {
+            it.space = random.below(600).checked_sub(100).map(|it| PlanSpace::new(0, it))
+        });
         before.partitions.iter_mut().for_each(|it| it.is_pinned = random.below(4) == 0);
         let after = before.planned(PlanScope::Even);
         for broker in &before.brokers {
             let copies = after.copies(&before).into_iter().filter(|(id, _)| *id == broker.id);
             assert!(
-                copies.map(|(_, bytes)| bytes).reduce(u64::saturating_add) <= broker.room_bytes
+                copies.map(|(_, bytes)| bytes).reduce(u64::saturating_add)
+                    <= broker.space.map(|it| it.room_bytes)
             );
         }
         assert!(
@@ -178,5 +220,68 @@ fn no_broker_gets_more_than_its_room_and_a_pinned_partition_stays() {
                 .zip(&before.partitions)
                 .all(|(new, old)| !old.is_pinned || new.replicas == old.replicas)
         );
+    });
+}
+
+#[test]
+fn a_new_broker_takes_bytes_off_full_ones_and_not_only_empty_partitions() {
+    let full = [0, 0, 0, 0, 0, 0, 32, 32, 32];
+    let after = Cluster::of_sizes(&[&full, &full, &[]]).planned(PlanScope::Even);
+    assert_eq!((after.used_bytes(), after.counts("", 1)), (vec![64; 3], vec![6; 3]));
+}
+
+#[test]
+fn disks_that_are_half_empty_or_equally_full_are_left_alone() {
+    for sizes in [[&[25, 25], &[1, 1]], [&[45, 45], &[40, 40]]] {
+        let before = Cluster::of_sizes(&sizes.map(|it| &it[..]));
+        assert_eq!(before.planned(PlanScope::Even).copies(&before), []);
+    }
+}
+
+#[test]
+fn a_log_that_fits_nowhere_does_not_drive_the_small_ones_away() {
+    let before = Cluster::of_sizes(&[&[90, 1, 1], &[20, 1, 1]]);
+    assert_eq!(before.planned(PlanScope::Even).copies(&before), []);
+}
+
+#[test]
+fn a_replica_is_not_given_to_a_broker_whose_directories_are_each_too_small() {
+    let mut before = Cluster::of_sizes(&[&[], &[40]]);
+    before.brokers = vec![PlanBroker {
+        space: Some(PlanSpace::sum([PlanSpace::new(0, 32); 2].into_iter())),
+        ..before.brokers[0]
+    }];
+    assert_eq!(before.planned(PlanScope::Necessary).copies(&before), []);
+}
+
+#[test]
+fn on_disks_of_any_size_the_plans_come_to_an_end_and_leave_none_much_fuller_than_another() {
+    for_each_seed(|random| {
+        let capacities = [(); 6].map(|()| 1500 + random.below(4000));
+        let capacity_of = |id: BrokerId| capacities[id.0 as usize];
+        let mut cluster = Cluster::random(random, 4, 4, 0..6).with_disks(capacity_of);
+        for _ in 0..5 {
+            cluster = cluster.planned(PlanScope::Even).with_disks(capacity_of);
+        }
+        assert_eq!(cluster.planned(PlanScope::Even).replicas(), cluster.replicas());
+        let used = cluster.used_bytes();
+        let mean_percent = 100 * used.iter().sum::<u64>() / capacities.iter().sum::<u64>();
+        for (used_bytes, capacity_bytes) in used.into_iter().zip(capacities) {
+            assert!(100 * used_bytes / capacity_bytes <= 55.max(mean_percent + 17));
+        }
+    });
+}
+
+#[test]
+fn an_offline_replica_is_replaced_on_another_broker() {
+    for_each_seed(|random| {
+        let mut before = Cluster::random(random, 3, 4, 0..4);
+        let failed = before.partitions.iter_mut().filter(|_| random.below(3) == 0);
+        failed.for_each(|it| it.offline = vec![it.replicas[0]]);
+        for scope in [PlanScope::Necessary, PlanScope::Even] {
+            for partition in before.planned(scope).partitions {
+                assert!(partition.offline.iter().all(|id| !partition.replicas.contains(id)));
+            }
+        }
     });
 }

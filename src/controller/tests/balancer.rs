@@ -16,6 +16,8 @@ struct Cluster {
     can_copy: bool,
     /// This broker reports no room.
     full_broker: Option<i32>,
+    /// Strays take this much of the fifth broker's capacity.
+    stray_bytes: u64,
     /// The reports stay as they were with these counts.
     reported_counts: Option<[u64; 5]>,
 }
@@ -32,6 +34,7 @@ impl Cluster {
         let keys = ReplicationKeys {
             balancer_enable: true,
             balancer_delay_ms: 10_000,
+            balancer_throttled_rate: 1 << 20,
             balancer_dead_broker_timeout_ms: 50_000,
             ..BrokerConfig::default().replication
         };
@@ -43,6 +46,7 @@ impl Cluster {
             capacity_bytes: 1000,
             can_copy: true,
             full_broker: None,
+            stray_bytes: 0,
             reported_counts: None,
         }
     }
@@ -63,6 +67,9 @@ impl Cluster {
                 .replicas
                 .iter()
                 .filter(|id| crate::placement::is_active(&image, **id))
+                .filter(|id| {
+                    partition.is_in_online_directory(**id, &image.broker(**id).unwrap().log_dirs)
+                })
                 .map(|id| (*id, -1))
                 .collect();
             let (leader_epoch, partition_epoch) =
@@ -92,8 +99,20 @@ impl Cluster {
             let reports = (1..).map(BrokerId).zip(counts).map(|(id, count)| {
                 let capacity_bytes =
                     if self.full_broker == Some(id.0) { 0 } else { self.capacity_bytes };
-                let room_bytes = capacity_bytes.saturating_sub(10 * count);
-                (id, Arc::new(DiskReport { room_bytes, other_log_bytes: 10, ..Default::default() }))
+                let stray_bytes = if id.0 == 5 { self.stray_bytes } else { 0 };
+                let space = PlanSpace::new(
+                    10 * count,
+                    capacity_bytes.saturating_sub(10 * count + stray_bytes),
+                );
+                (
+                    id,
+                    Arc::new(DiskReport {
+                        space,
+                        stray_bytes,
+                        other_log_bytes: 10,
+                        ..Default::default()
+                    }),
+                )
             });
             let (image, now) = (self.controller.image(), self.controller.now);
             let moves = self.balancer.step(&BalancerInput {
@@ -253,4 +272,88 @@ fn turning_the_balancer_off_restores_the_factor_even_after_a_target_has_died() {
     it.run(70);
     it.keys.balancer_enable = false;
     assert_eq!((it.run(20).0, it.balancer.move_count()), (UNTOUCHED, 0));
+}
+
+#[test]
+fn small_replicas_move_as_fast_as_the_throttle_allows() {
+    let mut it = Cluster { can_copy: false, ..Cluster::new() };
+    it.keys.balancer_throttled_rate = 50 << 20;
+    assert_eq!(it.run(11).0[3..], [12, 12]);
+}
+
+#[test]
+fn strays_are_reported_only_if_they_keep_a_broker_from_being_filled() {
+    assert_eq!(
+        Cluster { stray_bytes: 100, ..Cluster::new() }.run(30),
+        ([12; 5], BalancerStatus::Idle)
+    );
+    let mut it = Cluster { stray_bytes: 960, ..Cluster::new() };
+    assert_eq!(it.run(30).1, BalancerStatus::Strays(BrokerId(5)));
+    it.stray_bytes = 0;
+    assert_eq!(it.run(30), ([12; 5], BalancerStatus::Idle));
+}
+
+#[test]
+fn new_topics_avoid_a_replaced_broker_until_the_balancer_is_turned_off() {
+    let mut it = Cluster::new();
+    it.controller.fence(1);
+    assert_eq!(it.run(70).0[0], 0);
+    it.controller.create_topic("avoiding", 10, 4);
+    assert_eq!(it.counts()[0], 0);
+    it.keys.balancer_enable = false;
+    it.run(1);
+    it.controller.create_topic("as-in-kafka", 10, 4);
+    assert!(it.counts()[0] > 0);
+}
+
+#[test]
+fn a_replaced_broker_that_gets_replicas_again_is_not_waited_for_again() {
+    let mut it = Cluster::new();
+    it.controller.fence(1);
+    it.run(70);
+    it.controller.reassign(Some(&[2, 3, 1]));
+    assert_eq!(it.run(5).0[0], 0);
+}
+
+#[test]
+fn the_replicas_of_a_failed_directory_are_replaced_after_the_time_for_dead_brokers() {
+    let (mut it, broker) = (Cluster::new(), BrokerId(1));
+    let topic = it.controller.image().topic("t").unwrap().id;
+    let broker_epoch = it.controller.broker(1).epoch;
+    let replicas = (0..4).map(|index| (topic, index, Uuid::from_u128(1 << 70))).collect();
+    it.controller.submit(AssignDirectoriesParams { broker, broker_epoch, replicas }).unwrap();
+    assert_eq!(it.run(50), (UNTOUCHED, BalancerStatus::AwaitingDirectory(broker)));
+    it.capacity_bytes = 0;
+    assert_eq!(it.run(5), (UNTOUCHED, BalancerStatus::StrandedDirectory(broker)));
+    it.capacity_bytes = 1000;
+    assert_eq!(it.run(30), ([12; 5], BalancerStatus::Idle));
+    assert_eq!(it.controller.image().topics().under_replicated_count(), 0);
+}
+
+#[test]
+fn marks_survive_a_replacement_of_the_cluster_s_settings() {
+    let mut it = Cluster::new().controller;
+    it.mark(MAINTENANCE_KEY, "1");
+    it.mark(RETIRED_KEY, "2");
+    let edit = |key: &str| ConfigEdit { key: key.into(), operation: 0, value: Some("1".into()) };
+    let resources = vec![ConfigEdits {
+        kind: 4,
+        name: String::new(),
+        edits: vec![edit("min.insync.replicas")],
+    }];
+    let recipient = Recipient::Forwarded;
+    let request =
+        AlterConfigsParams { recipient, resources, replaces_all: true, validate_only: false };
+    it.submit(request).remove(0).result.unwrap();
+    let marks = it.image().node_marks();
+    assert!(marks.is_in_maintenance(BrokerId(1)) && marks.is_retired(BrokerId(2)));
+}
+
+#[test]
+fn a_partition_awaits_a_lagging_broker_only_if_that_one_is_its_spare_replica() {
+    let mut it = Cluster::new().controller;
+    it.fence(1);
+    let awaiting = |id, min_isr| it.image().count_awaiting(BrokerId(id), min_isr);
+    assert_eq!([1, 2, 3].map(|min_isr| awaiting(1, min_isr)), [0, 20, 0]);
+    assert_eq!(awaiting(2, 2), 0);
 }

@@ -6,8 +6,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::*;
-use crate::placement::place_replicas;
-use ottla_base::env::Random;
+use crate::placement::ReplicaPlacer;
 
 /// How many partitions each of the brokers 1 to 3 leads.
 fn leader_counts(fixture: &ControllerFixture) -> [usize; 3] {
@@ -110,10 +109,10 @@ proptest! {
             fixture.submit(request).unwrap();
         }
         let replication_factor = replication_factor.min(racks.len());
-        let random = Random::seeded(seed);
+        let soft = crate::brokers::ControllerSoftState::default();
         let image = fixture.image();
         let factor = replication_factor as i32;
-        let placed = place_replicas(image, 0, partitions, factor, &random);
+        let placed = ReplicaPlacer::new(image, &soft, seed).place(0, partitions, factor);
         if racks.iter().all(|(_, is_fenced)| *is_fenced) {
             prop_assert!(placed.is_err());
             return Ok(());

@@ -1,5 +1,6 @@
 //! DescribeLogDirs (key 35). kafka-protocol supports it only up to version 4. The tagged fields are
-//! Ottla's own, and tell whether a broker's disks have records that no log serves.
+//! Ottla's own, and tell whether a broker's disks have records that no log serves, and what they
+//! could evict.
 
 use crate::dsl::messages;
 
@@ -7,6 +8,7 @@ messages! {
     struct DescribeLogDirsRequest "1-5" flexible "2+" {
         topics: [DescribableLogDirTopic], "0+", null "0+";
         wants_set_aside: bool, "2+", tag 20000;
+        wants_evictable: bool, "2+", tag 20001;
     }
 
     struct DescribableLogDirTopic {
@@ -41,5 +43,6 @@ messages! {
         partition_size: int64, "0+";
         offset_lag: int64, "0+";
         is_future_key: bool, "0+";
+        evictable_bytes: int64, "2+", tag 20000;
     }
 }

@@ -74,17 +74,23 @@ messages! {
         disks: [BrokerDisks], "2+", tag 0;
     }
 
-    /// For the balancer. No log that is left out has more than `other_log_bytes`.
+    /// For the balancer. No log that is left out has more than `other_log_bytes`. `room_bytes` is that of the
+    /// fullest directory, and the tagged fields are sums over the directories.
     struct BrokerDisks {
         room_bytes: int64, "2+";
         logs: [LogSize], "2+";
         other_log_bytes: int64, "2+";
+        used_bytes: int64, "2+", tag 0;
+        capacity_bytes: int64, "2+", tag 1;
+        total_room_bytes: int64, "2+", tag 2;
+        stray_bytes: int64, "2+", tag 3;
     }
 
     struct LogSize {
         topic_id: uuid, "2+";
         partition_index: int32, "2+";
         size_bytes: int64, "2+";
+        evictable_bytes: int64, "2+", tag 0;
     }
 
     /// What a replica's log holds while its partition is in `leader_epoch`. `completeness` is 1 if it has

@@ -23,7 +23,7 @@ use crate::topics::TopicTable;
 use ottla_base::common::{Quota, TopicId, TopicPartition, millis};
 use ottla_base::env::{DiskSpace, Env, Instant};
 use ottla_base::telemetry::{Metrics, RateLimit};
-use ottla_storage::{DiskError, Log, StorageError};
+use ottla_storage::{DiskError, Leftovers, Log, StorageError};
 
 /// The directory index of a replica whose log may be in a directory that is missing or offline.
 pub(super) const NO_DIR: usize = usize::MAX;
@@ -62,6 +62,8 @@ pub struct OnlineDirDescription {
     pub is_cordoned: bool,
     /// A log could not be created lately, as for lack of inodes.
     pub refuses_new_logs: bool,
+    /// What the bucket has is being evicted to make room.
+    pub is_crowded: bool,
     /// Sorted by partition.
     pub logs: Vec<LogDescription>,
 }
@@ -221,6 +223,12 @@ impl LogDirectories {
         opened.chain(unopened.map(|path| LogDirDescription { path, online: None })).collect()
     }
 
+    /// Of the directory at `path`. It is nothing if that cannot be listed. Blocks on the disk.
+    pub fn leftovers(&self, path: &str) -> Leftovers {
+        let dir = self.dirs.iter().find(|dir| dir.absolute_path() == path);
+        dir.and_then(|dir| dir.storage().leftovers().ok()).unwrap_or_default()
+    }
+
     /// The paths that have records which no log serves. A directory that cannot be read may have any.
     pub fn set_aside_paths(&self) -> Vec<String> {
         let mut paths = self.unopened_paths.clone();
@@ -250,6 +258,7 @@ impl LogDirectories {
                 space,
                 is_cordoned: self.is_cordoned(dir),
                 refuses_new_logs: self.refuses_new_logs(dir_index),
+                is_crowded: dir.storage().bytes_until_crowded() == 0,
                 logs,
             }),
             Err(source) => {

@@ -39,7 +39,7 @@ mod watchdog;
 
 pub(super) use creation::NewLog;
 pub(super) use directories::{DirFailureCallback, LogDirectories};
-pub use directories::{DirectorySettings, LogDirDescription};
+pub use directories::{DirectorySettings, LogDirDescription, OnlineDirDescription};
 pub(super) use directory::DeletedFiles;
 pub use directory::is_assigned_directory;
 pub(super) use flushed_topics::FlushedTopics;

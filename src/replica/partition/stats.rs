@@ -27,6 +27,8 @@ pub struct PartitionStats {
 pub struct LogDescription {
     pub partition: TopicPartition,
     pub size_bytes: u64,
+    /// The part that a crowded disk would leave to the bucket.
+    pub evictable_bytes: u64,
     /// How far a future log is behind the current log, or a current log behind the high watermark.
     pub offset_lag: Offset,
     pub is_future: bool,
@@ -109,13 +111,16 @@ impl Partition {
         let describe = |log: &Log, offset_lag, is_future| LogDescription {
             partition: self.name(),
             size_bytes: log.size_bytes(),
+            evictable_bytes: 0,
             offset_lag,
             is_future,
         };
         self.with_state(|state, _| {
             let Some(log) = state.log() else { return Vec::new() };
             let lag = (state.high_watermark() - log.end_offset()).max(0);
-            let mut logs = vec![(self.dir_index(), describe(log, lag, false))];
+            let evictable_bytes = log.bytes_of_segments_below(self.presumed_bucket_end(state));
+            let current = LogDescription { evictable_bytes, ..describe(log, lag, false) };
+            let mut logs = vec![(self.dir_index(), current)];
             if let Some(future) = state.future() {
                 let lag = log.end_offset() - future.log().end_offset();
                 logs.push((future.dir_index(), describe(future.log(), lag, true)));

@@ -15,6 +15,14 @@ use ottla_base::env::{DirEntry, Files, OpenMode, if_found};
 
 pub const CUT_RECORDS_DIR_NAME: &str = "__ottla_cut_records";
 
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Leftovers {
+    /// Of logs that await their removal.
+    pub deleted_bytes: u64,
+    /// Of logs that only an operator removes.
+    pub stray_bytes: u64,
+}
+
 impl LogDir {
     /// Moves `cuts` into the folder, which takes a sync for each file. Their log then forgets them.
     ///
@@ -39,6 +47,24 @@ impl LogDir {
     pub fn cut_records_bytes(&self) -> Result<u64, DiskError> {
         let folder = self.path.join(CUT_RECORDS_DIR_NAME);
         tree_bytes(&self.context.files, &folder).context("list", &folder)
+    }
+
+    /// Measures the folders that belong to no replica.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub fn leftovers(&self) -> Result<Leftovers, DiskError> {
+        let (files, mut leftovers) = (&self.context.files, Leftovers::default());
+        for entry in files.list(&self.path).context("list", &self.path)? {
+            let sum = match parse_dir(&entry.name) {
+                DirName::Deleted if entry.is_dir => &mut leftovers.deleted_bytes,
+                DirName::Stray if entry.is_dir => &mut leftovers.stray_bytes,
+                _ => continue,
+            };
+            let dir = self.path.join(&entry.name);
+            *sum += tree_bytes(files, &dir).context("list", &dir)?;
+        }
+        Ok(leftovers)
     }
 
     /// The folders with records that no log serves: committed cuts and strays. This lists every log.

@@ -9,18 +9,19 @@ use kafka_protocol::messages::alter_partition_reassignments_request::{
 use kafka_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
-use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment;
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, BrokerId,
-    DescribeLogDirsRequest, ElectLeadersRequest, ListPartitionReassignmentsRequest,
+    AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, BrokerId, ElectLeadersRequest,
+    ListPartitionReassignmentsRequest,
 };
 
 use super::{Admin, RequestTarget, by_topic, single_result, str_bytes, topic_name};
 use crate::Exception;
 use ottla_base::common::TopicPartition;
 use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::DescribeLogDirsRequest;
+use ottla_protocol::messages::describe_log_dirs::DescribeLogDirsResult;
 
 pub type Reassignments = BTreeMap<TopicPartition, OngoingPartitionReassignment>;
 
@@ -134,8 +135,10 @@ impl Admin {
 
     /// Describes every log directory of a broker, with all its replicas.
     pub fn log_dirs(&mut self, broker: i32) -> Result<Vec<DescribeLogDirsResult>, Exception> {
-        let request = DescribeLogDirsRequest::default().with_topics(None);
-        let response = self.call(RequestTarget::Node(broker), &request)?;
+        let request =
+            DescribeLogDirsRequest::default().with_topics(None).with_wants_evictable(true);
+        let response = self
+            .retry("DescribeLogDirs", |it| it.ask(RequestTarget::Node(broker), &request, 1..=5))?;
         Exception::check(response.error_code, None)?;
         Ok(response.results)
     }

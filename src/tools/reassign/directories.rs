@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
-
 use super::files::command_failure;
 use super::{Directories, plural};
 use crate::admin::{Admin, Replica};
 use crate::{Output, ToolError, ToolResult, java};
 use ottla_base::common::TopicPartition;
+use ottla_protocol::messages::describe_log_dirs::DescribeLogDirsResult;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use kafka_protocol::messages::DescribeClusterRequest;
+use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 
 use crate::admin::{
     Admin, ConfigEntry, Reassignments, RequestTarget, ResourceType, Topics, partitions_in,
@@ -14,9 +15,12 @@ use crate::reassign::directories::Locations;
 use crate::reassign::throttles::FOLLOWER_RATE;
 use crate::reassign::{Assignment, assignment_of};
 use crate::{Exception, ToolError, ToolResult, java};
-use ottla_base::common::{IntoBTree, TopicPartition};
-use ottla_controller::ConfigOperation;
+use ottla_base::common::{BrokerId, CompactSort, IntoBTree, TopicPartition};
+use ottla_controller::{ConfigOperation, PlanSpace};
 use ottla_metadata::{MAINTENANCE_KEY, RETIRED_KEY, parse_node_ids};
+use ottla_protocol::messages::describe_log_dirs::{
+    DescribeLogDirsPartition, DescribeLogDirsResult,
+};
 
 /// How much of a disk's free space one plan may fill.
 const USABLE_PERCENT: u64 = 90;
@@ -32,6 +36,7 @@ pub struct Layout {
     /// Only the brokers that are up are in here.
     pub disks: BTreeMap<i32, Disks>,
     pub locations: Locations,
+    /// Without what can be evicted.
     pub sizes: BTreeMap<TopicPartition, u64>,
     pub marks: Marks,
 }
@@ -39,10 +44,35 @@ pub struct Layout {
 /// A broker's log directories that are neither failed nor cordoned.
 pub struct Disks {
     pub paths: Vec<String>,
-    pub room_bytes: u64,
+    /// That of each path.
+    pub spaces: Vec<PlanSpace>,
 }
 
-#[derive(Default)]
+impl Disks {
+    /// The tools choose the directory of each new replica, so it need only fit into the roomiest.
+    pub fn space(&self) -> PlanSpace {
+        let replica_bytes_max = self.spaces.iter().map(|it| it.room_bytes).max().unwrap_or(0);
+        PlanSpace { replica_bytes_max, ..PlanSpace::sum(self.spaces.iter().copied()) }
+    }
+}
+
+fn kept_bytes(log: &DescribeLogDirsPartition) -> u64 {
+    u64::try_from(log.partition_size.saturating_sub(log.evictable_bytes)).unwrap_or(0)
+}
+
+fn space_of(directory: &DescribeLogDirsResult) -> PlanSpace {
+    let logs = || directory.topics.iter().flat_map(|it| &it.partitions);
+    // An old broker does not tell its free space.
+    let usable_bytes = u64::try_from(directory.usable_bytes).unwrap_or(u64::MAX);
+    let evictable = logs().map(|it| u64::try_from(it.evictable_bytes).unwrap_or(0));
+    let free_bytes = evictable.fold(usable_bytes, u64::saturating_add);
+    PlanSpace::new(
+        logs().map(kept_bytes).fold(0, u64::saturating_add),
+        free_bytes / 100 * USABLE_PERCENT,
+    )
+}
+
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Marks {
     pub maintenance: BTreeSet<i32>,
     pub retired: BTreeSet<i32>,
@@ -57,6 +87,31 @@ impl Marks {
 
     pub fn contains(&self, id: i32) -> bool {
         self.maintenance.contains(&id) || self.retired.contains(&id)
+    }
+
+    /// Adds `ids` to the list `key`, and returns the new marks. Another command may have passed its checks
+    /// at the same time. So if any mark is not as in `self`, the new ones stay only if `check` passes.
+    pub fn add(
+        &self,
+        admin: &mut Admin,
+        key: &str,
+        ids: &BTreeSet<i32>,
+        check: impl FnOnce(&mut Admin, &Self) -> ToolResult,
+    ) -> ToolResult<Self> {
+        let mut expected = self.clone();
+        let list =
+            if key == RETIRED_KEY { &mut expected.retired } else { &mut expected.maintenance };
+        let new_ids = ids - list;
+        list.extend(ids);
+        Self::change(admin, key, ConfigOperation::Append, ids)?;
+        let checked = Self::fetch(admin).and_then(|marks| match marks == expected {
+            true => Ok(marks),
+            false => check(admin, &marks).map(|()| marks),
+        });
+        if checked.is_err() {
+            Self::change(admin, key, ConfigOperation::Subtract, &new_ids)?;
+        }
+        checked
     }
 
     /// Only the controller edits the list, so two tools at once lose no entry.
@@ -177,7 +232,7 @@ impl Layout {
                     .sizes
                     .entry(TopicPartition::new(topic.name.as_str(), log.partition_index))
                     .or_default();
-                *size = u64::try_from(log.partition_size).unwrap_or(0).max(*size);
+                *size = kept_bytes(log).max(*size);
             }
         }
         directories.retain(|directory| directory.error_code == 0);
@@ -186,14 +241,10 @@ impl Layout {
             directories
                 .retain(|it| entry != "*" && !Path::new(it.log_dir.as_str()).ends_with(entry));
         }
-        let mut paths = Vec::from_iter(directories.iter().map(|it| it.log_dir.to_string()));
-        paths.sort();
-        // An old broker does not tell its free space.
-        let free = directories.iter().map(|it| u64::try_from(it.usable_bytes).unwrap_or(u64::MAX));
-        // Logs are spread by their number, so the fullest directory gets its share too.
-        let room_bytes =
-            free.min().unwrap_or(0).saturating_mul(paths.len() as u64) / 100 * USABLE_PERCENT;
-        self.disks.insert(broker, Disks { paths, room_bytes });
+        directories.compact_sort_by(|a, b| a.log_dir.cmp(&b.log_dir));
+        let paths = directories.iter().map(|it| it.log_dir.to_string()).collect();
+        self.disks
+            .insert(broker, Disks { paths, spaces: directories.iter().map(space_of).collect() });
         Ok(())
     }
 
@@ -209,8 +260,7 @@ impl Layout {
     /// Leaves out replicas that are out of sync while more than `factor` remain. A smaller factor waits for all that stay.
     pub fn without_laggards(&self, name: &TopicPartition, factor: usize) -> Vec<i32> {
         let mut ids = self.current[name].clone();
-        let partition =
-            self.topics.get(&*name.topic).and_then(|it| it.partitions.get(name.partition as usize));
+        let partition = self.partition(name);
         let lags = |id: &i32| partition.is_some_and(|it| !it.isr_nodes.contains(&(*id).into()));
         while ids.len() > factor
             && let Some(index) = ids.iter().rposition(lags)
@@ -218,6 +268,18 @@ impl Layout {
             ids.remove(index);
         }
         ids
+    }
+
+    /// The running brokers whose replica is in a failed directory.
+    pub fn failed_replicas(&self, name: &TopicPartition) -> Vec<BrokerId> {
+        let offline = self.partition(name).into_iter().flat_map(|it| &it.offline_replicas);
+        let failed = offline
+            .filter(|id| self.disks.contains_key(&id.0) && self.current[name].contains(&id.0));
+        failed.map(|id| BrokerId(id.0)).collect()
+    }
+
+    fn partition(&self, name: &TopicPartition) -> Option<&MetadataResponsePartition> {
+        self.topics.get(&*name.topic)?.partitions.get(name.partition as usize)
     }
 
     pub fn leaderless(&self) -> BTreeSet<TopicPartition> {
@@ -230,9 +292,7 @@ impl Layout {
 
 #[cfg(test)]
 mod tests {
-    use kafka_protocol::messages::metadata_response::{
-        MetadataResponsePartition, MetadataResponseTopic,
-    };
+    use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 
     use super::*;
     use crate::admin::Replica;

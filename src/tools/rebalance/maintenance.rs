@@ -60,20 +60,9 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     if !options.has("execute") {
         return writeln!(out, "{NOT_EXECUTED}");
     }
-    Marks::change(admin, MAINTENANCE_KEY, ConfigOperation::Append, &nodes)?;
-    // Another command may have passed the same check meanwhile.
-    let new_marks = Marks::fetch(admin)?;
-    if !new_marks.maintenance.is_subset(&(&nodes | &marks.maintenance))
-        && let Err(error) = check_risks(admin, &options, &quorum, &nodes, &new_marks)
-    {
-        Marks::change(
-            admin,
-            MAINTENANCE_KEY,
-            ConfigOperation::Subtract,
-            &(&nodes - &marks.maintenance),
-        )?;
-        return Err(error);
-    }
+    let new_marks = marks.add(admin, MAINTENANCE_KEY, &nodes, |admin, marks| {
+        check_risks(admin, &options, &quorum, &nodes, marks).map(drop)
+    })?;
     count_down("Leaderships left", out, |_| count_movable(admin, &nodes))?;
     writeln!(out, "In maintenance: {}", names(&(&nodes | &new_marks.maintenance)))
 }

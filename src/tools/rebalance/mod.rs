@@ -53,8 +53,7 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     count_down("Earlier moves in progress", out, |_| Ok(admin.reassignments()?.len()))?;
     let layout = Layout::fetch(admin, &options)?;
     let drained = drained_brokers(&options, &layout)?;
-    let mut plan = Plan::new(&layout, &drained, |_| None, PlanScope::Even)?;
-    plan.spread_over_disks();
+    let plan = Plan::new(&layout, &drained, |_| None, PlanScope::Even)?;
     plan.print(admin, out)?;
     if !options.has("execute") {
         return writeln!(out, "{NOT_EXECUTED}");

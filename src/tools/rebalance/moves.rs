@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::AlterPartitionReassignmentsRequest;
 
-use super::layout::{Layout, all_topics, has_throttles, min_isrs};
-use super::{POLL_PAUSE, count_down, plan};
+use super::layout::{Disks, Layout, all_topics, has_throttles, min_isrs};
+use super::plan::{self, DiskItem};
+use super::{POLL_PAUSE, count_down};
 use crate::admin::{Admin, ElectionType, Reassignments, Replica, RequestTarget};
 use crate::columns::Columns;
 use crate::reassign::directories::Locations;
@@ -50,9 +51,9 @@ impl<'a> Plan<'a> {
                     .get(id)
                     .filter(|it| !it.paths.is_empty() && !layout.marks.contains(*id));
                 let rack = layout.racks.get(id).and_then(Option::as_deref);
-                PlanBroker { id: BrokerId(*id), rack, room_bytes: disks.map(|it| it.room_bytes) }
+                PlanBroker { id: BrokerId(*id), rack, space: disks.map(Disks::space) }
             }));
-        check_racks(brokers.iter().filter(|it| it.room_bytes.is_some()).map(|it| it.rack))?;
+        check_racks(brokers.iter().filter(|it| it.space.is_some()).map(|it| it.rack))?;
         let is_concerned = |name: &TopicPartition| {
             let leaving =
                 ongoing.get(name).into_iter().flat_map(|it| &it.removing_replicas).map(|id| &id.0);
@@ -67,6 +68,7 @@ impl<'a> Plan<'a> {
                 factor,
                 size_bytes: layout.sizes.get(name).copied().unwrap_or(0),
                 is_pinned: offline.contains(name),
+                offline: if is_concerned(name) { layout.failed_replicas(name) } else { Vec::new() },
                 ..plan::to_plan_partition(name, &layout.without_laggards(name, factor))
             }
         }));
@@ -76,28 +78,11 @@ impl<'a> Plan<'a> {
         changes.retain(|partition, ids| current[partition] != *ids);
         let awaited =
             changes.keys().chain(ongoing.keys().filter(|it| is_concerned(it))).cloned().collect();
-        Ok(Self {
-            layout,
-            scope,
-            planned,
-            changes,
-            awaited,
-            offline,
-            directories: Directories::new(),
-        })
-    }
-
-    pub fn spread_over_disks(&mut self) {
-        for (&broker, disks) in self.layout.disks.iter().filter(|(_, it)| !it.paths.is_empty()) {
-            let own = self.planned.iter().filter(|(_, ids)| ids.contains(&broker));
-            let replicas =
-                own.map(|(partition, _)| Replica { broker, partition: partition.clone() });
-            self.directories.extend(plan_directories(
-                replicas.collect(),
-                &disks.paths,
-                &self.layout.locations,
-            ));
+        let mut directories = Directories::new();
+        for (&broker, disks) in layout.disks.iter().filter(|(_, it)| !it.paths.is_empty()) {
+            directories.extend(plan_directories(layout, &planned, broker, disks, scope)?);
         }
+        Ok(Self { layout, scope, planned, changes, awaited, offline, directories })
     }
 
     /// Refuses what the controller would refuse, or could never complete.
@@ -147,6 +132,12 @@ impl<'a> Plan<'a> {
         }
         for partition in &self.offline {
             writeln!(out, "{partition}: cannot be moved, because it has no leader")?;
+        }
+        for (partition, ids) in &self.planned {
+            for id in self.layout.failed_replicas(partition).iter().filter(|id| ids.contains(&id.0))
+            {
+                writeln!(out, "{partition}: stays offline in a failed directory of broker {id}")?;
+            }
         }
         for partition in self.awaited.iter().filter(|it| !self.changes.contains_key(*it)) {
             writeln!(
@@ -341,27 +332,50 @@ pub fn elect_preferred<'a>(
     Ok(failures)
 }
 
-/// The directories for those of a broker's `replicas` that are not in the right one.
+/// The directories for those of a broker's replicas that are not in the right one.
 fn plan_directories(
-    replicas: Vec<Replica>,
-    paths: &[String],
-    locations: &Locations,
-) -> Directories {
+    layout: &Layout,
+    planned: &Assignment,
+    broker: i32,
+    disks: &Disks,
+    scope: PlanScope,
+) -> ToolResult<Directories> {
+    let Locations { current, future } = &layout.locations;
+    let is_new = |partition| !layout.current[partition].contains(&broker);
+    let own = planned.iter().filter(|(_, ids)| ids.contains(&broker));
+    let own = own.map(|(partition, _)| {
+        (Replica { broker, partition: partition.clone() }, is_new(partition))
+    });
     let disk_of = |replica: &Replica| {
-        let path = locations.future.get(replica).or(locations.current.get(replica))?;
-        paths.iter().position(|it| it == path)
+        let path = future.get(replica).or(current.get(replica))?;
+        disks.paths.iter().position(|it| it == path)
     };
-    let current: Vec<Option<usize>> = replicas.iter().map(disk_of).collect();
-    let planned = plan::spread_over_disks(&current, paths.len());
+    // One that is in no listed directory is offline, or has yet to be created by an earlier move.
+    let own = Vec::from_iter(own.filter_map(|(replica, is_new)| {
+        let may_move = scope == PlanScope::Even && current.contains_key(&replica);
+        (is_new || may_move || disk_of(&replica).is_some()).then_some(replica)
+    }));
+    let items = Vec::from_iter(own.iter().map(|replica| DiskItem {
+        disk: disk_of(replica),
+        size_bytes: layout.sizes.get(&replica.partition).copied().unwrap_or(0),
+    }));
     let mut directories = Directories::new();
-    for (replica, disk) in replicas.into_iter().zip(planned) {
-        let is_placed = match locations.current.get(&replica) {
-            Some(path) => *path == paths[disk],
-            None => paths.len() == 1,
+    for (replica, disk) in
+        own.into_iter().zip(plan::spread_over_disks(&items, &disks.spaces, scope))
+    {
+        let Some(path) = disk.map(|it| &disks.paths[it]) else {
+            let partition = replica.partition;
+            return Err(ToolError::message(format!(
+                "No directory of broker {broker} has room for {partition}."
+            )));
+        };
+        let is_placed = match current.get(&replica) {
+            Some(old) => old == path || scope != PlanScope::Even,
+            None => disks.paths.len() == 1,
         };
         if !is_placed {
-            directories.insert(replica, paths[disk].clone());
+            directories.insert(replica, path.clone());
         }
     }
-    directories
+    Ok(directories)
 }

@@ -67,15 +67,19 @@ impl Retirement<'_> {
     fn run(&mut self, out: &mut Output) -> ToolResult {
         let layout = Layout::fetch(&mut self.admin, self.options)?;
         let quorum = QuorumReport::describe(&mut self.admin)?;
-        self.check_nodes(&layout, &quorum)?;
-        let plan = self.plan(&layout)?;
+        check_nodes(&self.nodes, &layout, &quorum)?;
+        let plan = plan_moves(&self.nodes, &layout)?;
         self.check_brokers(layout.live())?;
         plan.print(&mut self.admin, out)?;
         self.print_warnings(&layout, &quorum, out)?;
         if !self.options.has("execute") {
             return writeln!(out, "{NOT_EXECUTED}");
         }
-        Marks::change(&mut self.admin, RETIRED_KEY, ConfigOperation::Append, &self.nodes)?;
+        layout.marks.add(&mut self.admin, RETIRED_KEY, &self.nodes, |admin, _| {
+            let layout = Layout::fetch(admin, self.options)?;
+            check_nodes(&self.nodes, &layout, &QuorumReport::describe(admin)?)?;
+            plan_moves(&(&self.nodes | &layout.marks.retired), &layout).map(drop)
+        })?;
         writeln!(
             out,
             "These nodes now get no replica, even if this command fails. Undo that with --cancel."
@@ -91,34 +95,6 @@ impl Retirement<'_> {
         })?;
         self.unregister(&layout)?;
         writeln!(out, "Retired: {}. Stop these nodes now.", java::join(&self.nodes, ", "))
-    }
-
-    fn plan<'a>(&self, layout: &'a Layout) -> ToolResult<Plan<'a>> {
-        let plan = Plan::new(layout, &self.nodes, |_| None, PlanScope::Necessary)?;
-        plan.check()?;
-        Ok(plan)
-    }
-
-    fn check_nodes(&self, layout: &Layout, quorum: &QuorumReport) -> ToolResult {
-        let mut known = &layout.used() | &layout.marks.retired;
-        known.extend(layout.racks.keys().copied().chain(quorum.member_ids()));
-        if let Some(id) = self.nodes.difference(&known).next() {
-            return Err(ToolError::message(format!("The cluster has no node {id}.")));
-        }
-        let leaving = &self.nodes | &layout.marks.retired;
-        ensure(!layout.live().is_subset(&leaving), "No running broker would be left.")?;
-        let (voters, mut live) =
-            (&quorum.voter_ids() - &leaving, &quorum.live_voter_ids() - &leaving);
-        if voters != quorum.voter_ids() {
-            live = &live - &layout.marks.maintenance;
-        }
-        let (count, live_count) = (voters.len(), live.len());
-        ensure(
-            2 * live_count > count,
-            format!(
-                "The quorum would be lost: {count} voter(s) would be left, of which {live_count} answer and are not in maintenance. Start or add another first."
-            ),
-        )
     }
 
     fn print_warnings(
@@ -154,8 +130,11 @@ impl Retirement<'_> {
     fn check_brokers(&mut self, ids: BTreeSet<i32>) -> ToolResult {
         for id in ids {
             let matters = self.nodes.contains(&id) && !self.options.has("ignore-set-aside");
-            let request =
-                DescribeLogDirsRequest { topics: Some(Vec::new()), wants_set_aside: true };
+            let request = DescribeLogDirsRequest {
+                topics: Some(Vec::new()),
+                wants_set_aside: true,
+                wants_evictable: false,
+            };
             let response = self
                 .admin
                 .retry("DescribeLogDirs", |it| it.ask(RequestTarget::Node(id), &request, 3..=5))?;
@@ -188,7 +167,7 @@ impl Retirement<'_> {
             if layout.used().is_disjoint(&self.nodes) {
                 return Ok(layout);
             }
-            self.plan(&layout)?.execute(&mut self.admin, self.rate, out)?;
+            plan_moves(&self.nodes, &layout)?.execute(&mut self.admin, self.rate, out)?;
         }
         Err(ToolError::message(
             "Something keeps assigning replicas to these nodes. Run this again.",
@@ -242,4 +221,31 @@ impl Retirement<'_> {
         }
         Ok(())
     }
+}
+
+fn plan_moves<'a>(nodes: &BTreeSet<i32>, layout: &'a Layout) -> ToolResult<Plan<'a>> {
+    let plan = Plan::new(layout, nodes, |_| None, PlanScope::Necessary)?;
+    plan.check()?;
+    Ok(plan)
+}
+
+fn check_nodes(nodes: &BTreeSet<i32>, layout: &Layout, quorum: &QuorumReport) -> ToolResult {
+    let mut known = &layout.used() | &layout.marks.retired;
+    known.extend(layout.racks.keys().copied().chain(quorum.member_ids()));
+    if let Some(id) = nodes.difference(&known).next() {
+        return Err(ToolError::message(format!("The cluster has no node {id}.")));
+    }
+    let leaving = nodes | &layout.marks.retired;
+    ensure(!layout.live().is_subset(&leaving), "No running broker would be left.")?;
+    let (voters, mut live) = (&quorum.voter_ids() - &leaving, &quorum.live_voter_ids() - &leaving);
+    if voters != quorum.voter_ids() {
+        live = &live - &layout.marks.maintenance;
+    }
+    let (count, live_count) = (voters.len(), live.len());
+    ensure(
+        2 * live_count > count,
+        format!(
+            "The quorum would be lost: {count} voter(s) would be left, of which {live_count} answer and are not in maintenance. Start or add another first."
+        ),
+    )
 }

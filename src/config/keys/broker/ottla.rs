@@ -34,7 +34,7 @@ config_keys! {
     /// With `ottla.test`, an older release of Kafka, such as 3.9, whose APIs and features to offer.
     test_as_kafka: Option<String> = null, NotEmpty;
         key "ottla.test.as.kafka", dynamic ReadOnly;
-    /// Host of the HTTP listener for `/health` and `/metrics`.
+    /// Host of the HTTP listener, and by default of the registry. Beyond loopback, the console is off unless it is asked for.
     http_host: String = "localhost", NotEmpty;
         key "ottla.http.host", dynamic ReadOnly;
     /// Host names, besides those of loopback, to which the HTTP listener answers while it listens

@@ -49,10 +49,10 @@ config_keys! {
     /// `auto.leader.rebalance.enable`, a broker gets back sooner what it has lost.
     leader_imbalance_check_interval_seconds: i64 = "300", AtLeast(1);
         key "leader.imbalance.check.interval.seconds", dynamic ReadOnly;
-    /// Whether the cluster fills new brokers and replaces the replicas of dead ones by itself.
+    /// Whether the cluster fills new brokers, relieves full disks and replaces the replicas of dead brokers by itself.
     balancer_enable: bool = "false", Any;
         key "ottla.balancer.enable", dynamic ClusterWide;
-    /// How long a broker must be down before the balancer replaces its replicas.
+    /// How long a broker or a log directory must be down before the balancer replaces its replicas.
     balancer_dead_broker_timeout_ms: i64 = "900000", AtLeast(1000);
         key "ottla.balancer.dead.broker.timeout.ms", dynamic ClusterWide;
     /// How long the balancer waits after brokers or operators have changed something, and between plans.
