@@ -325,13 +325,13 @@ impl LogDir {
         let durable_offset = loader.recovery_point.unwrap_or(0).max(flushed_high_watermark);
         let was_marked_clean = loader.had_clean_shutdown;
         let mut log = Box::new(loader.load(entries)?);
-        if line == StateLine::Corrupt {
-            assume_worst_state(&mut log);
-        } else if topic_id.is_none()
-            && matches!(line, StateLine::Absent { .. })
-            && !self.written_by_kafka
-        {
-            assume_worst_compaction(&mut log);
+        match line {
+            StateLine::Corrupt => assume_worst_state(&mut log),
+            _ if self.written_by_kafka => {}
+            // A shutdown does not sync an empty log, so a power loss after it may tear the state.
+            StateLine::Absent { .. } if log.end_offset() == 0 => log.note_never_compacted(),
+            StateLine::Absent { .. } if topic_id.is_none() => assume_worst_compaction(&mut log),
+            StateLine::Absent { .. } | StateLine::Intact(_) => {}
         }
         report_missing_end(&log, durable_offset);
         let damaged_from = if was_marked_clean && !loader.had_clean_shutdown {

@@ -166,3 +166,21 @@ fn a_new_log_whose_state_a_power_loss_has_torn_still_counts_as_never_compacted()
         assert!(disk.reopen(Some(7)).1.is_never_compacted(), "{kept_bytes} {zero_count}");
     }
 }
+
+#[test]
+fn an_empty_log_that_loses_its_state_after_an_orderly_stop_still_counts_as_never_compacted() {
+    for kept_bytes in [0, 43, 51] {
+        let disk = TestDisk::new(small_config());
+        let dir = disk.open().unwrap();
+        let log = disk.create(&dir);
+        disk.shut_down(dir, log);
+        let path = disk.path.join("orders-0/partition.metadata");
+        disk.files.write(&path, &disk.files.read(&path).unwrap()[..kept_bytes]).unwrap();
+        let (dir, mut log) = disk.reopen(Some(7));
+        assert!(log.is_never_compacted(), "{kept_bytes}");
+        fill(&mut log, 2);
+        disk.shut_down(dir, log);
+        // Without a topic id, the replica that claims the log stores its state.
+        assert_eq!(disk.reopen(Some(7)).1.is_never_compacted(), kept_bytes > 0);
+    }
+}

@@ -46,6 +46,13 @@ impl Log {
         self.state_file.state.is_never_compacted
     }
 
+    /// For a log that has never had a record. Without a topic id, [`Self::set_topic_id`] stores this.
+    pub(crate) fn note_never_compacted(&mut self) {
+        assert_eq!(self.end_offset, 0, "only an empty log is known to have no gap");
+        self.state_file.change(|state| state.is_never_compacted = true);
+        self.state_file.is_stored |= self.state_file.topic_id == TopicId::NONE;
+    }
+
     /// What compaction has relied on, here or in the logs that this one has copied gaps from.
     #[inline]
     pub fn reliance(&self) -> Reliance {
