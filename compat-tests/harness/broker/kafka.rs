@@ -22,20 +22,15 @@ logger.server.level=INFO
 
 /// Writes the configuration files and formats the log directories.
 pub fn prepare(jars: &Path, work_dir: &Path, settings: &Settings) -> Result<(), String> {
-    let controller = ports::find_free()?;
-    let id = settings.get("node.id");
     let dirs = match settings.get("log.dirs") {
         "" => work_dir.join("data").display().to_string(),
         configured => configured.to_string(),
     };
-    let text = format!(
-        "{}process.roles=broker,controller\n\
-         controller.quorum.voters={id}@127.0.0.1:{controller}\n\
-         listeners={},CONTROLLER://127.0.0.1:{controller}\n\
-         controller.listener.names=CONTROLLER\nlog.dirs={dirs}\n",
-        settings.to_properties(),
-        settings.get("listeners"),
-    );
+    let quorum = match settings.get("controller.quorum.voters") {
+        "" => single_voter_properties(settings)?,
+        _ => String::new(),
+    };
+    let text = format!("{}{quorum}log.dirs={dirs}\n", settings.to_properties());
     let write = |name: &str, text: &str| {
         std::fs::write(work_dir.join(name), text).map_err(|e| format!("{work_dir:?}/{name}: {e}"))
     };
@@ -57,6 +52,17 @@ pub fn prepare(jars: &Path, work_dir: &Path, settings: &Settings) -> Result<(), 
         return Err(format!("Kafka's directory could not be formatted: {printed}"));
     }
     Ok(())
+}
+
+fn single_voter_properties(settings: &Settings) -> Result<String, String> {
+    let controller = ports::find_free()?;
+    let (id, listeners) = (settings.get("node.id"), settings.get("listeners"));
+    Ok(format!(
+        "process.roles=broker,controller\n\
+         controller.quorum.voters={id}@127.0.0.1:{controller}\n\
+         listeners={listeners},CONTROLLER://127.0.0.1:{controller}\n\
+         controller.listener.names=CONTROLLER\n"
+    ))
 }
 
 /// The JVM options that the broker and its tools share.

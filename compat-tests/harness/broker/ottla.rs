@@ -54,14 +54,16 @@ pub fn http_address(work_dir: &Path) -> Result<String, String> {
 
 /// Returns the whole response, if its status is 200.
 pub fn http_get(work_dir: &Path, path: &str) -> Result<String, String> {
+    http_get_from(&http_address(work_dir)?, path)
+}
+
+pub fn http_get_from(address: &str, path: &str) -> Result<String, String> {
     let get = |mut stream: TcpStream| {
         stream.set_read_timeout(Some(HTTP_TIMEOUT))?;
         write!(stream, "GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n")?;
         std::io::read_to_string(stream)
     };
-    let response = TcpStream::connect(http_address(work_dir)?)
-        .and_then(get)
-        .map_err(|e| format!("{path}: {e}"))?;
+    let response = TcpStream::connect(address).and_then(get).map_err(|e| format!("{path}: {e}"))?;
     match response.split(' ').nth(1).unwrap_or_default() {
         "200" => Ok(response),
         status => Err(format!("{path}: the status is {status}")),
