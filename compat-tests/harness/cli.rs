@@ -27,10 +27,13 @@ pub enum Task {
         #[arg(long)]
         cluster: bool,
     },
-    /// Record Kafka's metrics again, for the suite `metrics`
+    /// Record Kafka's metrics again, for the suite `metrics` or `metrics-cluster`
     RecordMetrics {
         /// The absolute path of the JMX exporter's kafka-kraft-3_0_0.yml
         rules: String,
+        /// Record three nodes instead of one
+        #[arg(long)]
+        cluster: bool,
     },
     /// What a script runs as `$BROKER_CTL`
     #[command(hide = true)]

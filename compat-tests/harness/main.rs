@@ -57,7 +57,9 @@ fn run_task(task: Task) -> Result<(), String> {
         Task::KeepFormat { name, cluster } => {
             suites::formats::create_fixtures(&RunContext::from_env()?, &name, cluster)
         }
-        Task::RecordMetrics { rules } => suites::metrics::record(&RunContext::from_env()?, &rules),
+        Task::RecordMetrics { rules, cluster } => {
+            suites::metrics::record(&RunContext::from_env()?, &rules, cluster)
+        }
     }
 }
 

@@ -112,6 +112,7 @@ fn built_in(name: &str) -> Result<(Reference, RunFn), String> {
         "hostile" => (Recording, hostile::run),
         "jbod" => (Recording, jbod::run),
         "metrics" => (OwnAssertions, |context, _, _| metrics::run(context)),
+        "metrics-cluster" => (OwnAssertions, |context, _, _| metrics::cluster::run(context)),
         "probes" => (Recording, run_client),
         "restart" => (Recording, restart::run),
         "retention" => (LiveKafka, run_retention),

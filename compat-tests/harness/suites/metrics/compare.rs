@@ -5,10 +5,12 @@ use crate::verdict::TestResult;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
-struct MetricFamily<'a> {
-    kind: &'a str,
+pub const UNUSED_TEST: &str = "each listed difference applies";
+
+pub struct MetricFamily<'a> {
+    pub kind: &'a str,
     /// Values by series name and labels, exactly as they appear on the page.
-    series: BTreeMap<&'a str, f64>,
+    pub series: BTreeMap<&'a str, f64>,
 }
 
 /// One rule and pattern from the file `differences`.
@@ -21,15 +23,18 @@ struct Difference<'a> {
 struct Differences<'a>(Vec<Difference<'a>>);
 
 /// Returns one result per family that Ottla has or should have, and one that fails if a listed
-/// difference is unused.
+/// difference is unused. Those in `inherited` come last, and need not be used.
 pub fn compare_pages(
     kafka: &str,
     ottla: &str,
     differences: &str,
+    inherited: &str,
 ) -> Result<Vec<TestResult>, String> {
     let kafka = parse_families(kafka)?;
     let ottla = parse_families(ottla)?;
-    let differences = Differences::parse(differences);
+    let mut differences = Differences::parse(differences);
+    let own_count = differences.0.len();
+    differences.0.extend(Differences::parse(inherited).0);
     let mut tests = Vec::new();
     for name in kafka.keys().chain(ottla.keys()).collect::<BTreeSet<_>>() {
         let result = match (kafka.get(name), ottla.get(name)) {
@@ -42,10 +47,14 @@ pub fn compare_pages(
         };
         tests.push(TestResult::new(*name, result));
     }
-    let unused = differences.0.iter().filter(|line| !line.is_used.get());
+    let unused = differences.0[..own_count].iter().filter(|line| !line.is_used.get());
     let unused = unused.map(|line| format!("{} {}", line.rule, line.pattern));
-    tests.push(TestResult::new("each listed difference applies", fail_if_any(unused.collect())));
+    tests.push(TestResult::new(UNUSED_TEST, fail_if_any(unused.collect())));
     Ok(tests)
+}
+
+pub fn is_absent(differences: &str, family: &str) -> bool {
+    Differences::parse(differences).find_rule(&["absent"], family).is_some()
 }
 
 fn compare_family(
@@ -77,7 +86,7 @@ fn fail_if_any(problems: Vec<String>) -> Result<(), String> {
 }
 
 /// Parses a page. Each family must appear once, under its TYPE line, and each series once.
-fn parse_families(page: &str) -> Result<BTreeMap<&str, MetricFamily<'_>>, String> {
+pub fn parse_families(page: &str) -> Result<BTreeMap<&str, MetricFamily<'_>>, String> {
     let mut families = BTreeMap::new();
     for section in page.split("\n# TYPE ").skip(1) {
         let mut lines = section.lines().filter(|line| !line.starts_with('#'));
@@ -87,7 +96,7 @@ fn parse_families(page: &str) -> Result<BTreeMap<&str, MetricFamily<'_>>, String
         for line in lines {
             let (key, value) = line.rsplit_once(' ').unwrap_or_default();
             let value = value.parse().map_err(|_| format!("`{line}` has no value"))?;
-            if key.split('{').next() != Some(name) || series.insert(key, value).is_some() {
+            if key.split(['{', '@']).next() != Some(name) || series.insert(key, value).is_some() {
                 return Err(format!("`{line}` is a duplicate or in the wrong family"));
             }
         }
@@ -121,10 +130,13 @@ impl<'a> Differences<'a> {
     }
 
     /// Returns the first listed rule that is one of `rules` and matches `name`, and marks it as
-    /// used.
+    /// used. A pattern without `@` matches a series in every column of a table.
     fn find_rule(&self, rules: &[&str], name: &str) -> Option<&'a str> {
-        let applies =
-            |line: &&Difference| rules.contains(&line.rule) && matches_glob(line.pattern, name);
+        let bare = name.split_once('@').map_or(name, |(series, _)| series);
+        let applies = |line: &&Difference| {
+            let name = if line.pattern.contains('@') { name } else { bare };
+            rules.contains(&line.rule) && matches_glob(line.pattern, name)
+        };
         let line = self.0.iter().find(applies)?;
         line.is_used.set(true);
         Some(line.rule)

@@ -1,7 +1,10 @@
 //! The `metrics` suite: compares Ottla's `/metrics` with a recorded scrape of Kafka through the
-//! Prometheus JMX exporter. Both are taken after running the suite's `load.py`.
+//! Prometheus JMX exporter. Both are taken after running the suite's `load.py`. `cluster` does
+//! the same for three nodes.
 
+pub mod cluster;
 mod compare;
+mod table;
 
 use crate::broker::ottla::{http_address, http_get};
 use crate::broker::settings::Settings;
@@ -11,10 +14,11 @@ use crate::support::{client, mirror};
 use crate::verdict::{TestResult, Verdict};
 use crate::wire::codec::to_hex;
 use sha2::{Digest, Sha256};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const KAFKA_SCRAPE_FILE: &str = "operations/metrics/kafka.txt";
+const FOLDER: &str = "operations/metrics";
+const DIFFERENCES_FILE: &str = "operations/metrics/differences";
 const LOAD_SCRIPT: &str = "operations/metrics/load.py";
 /// Kafka updates its group metrics once a minute.
 const KAFKA_PAUSE_SECONDS: u32 = 65;
@@ -77,30 +81,96 @@ pub fn self_check(context: &RunContext) -> Result<Vec<TestResult>, String> {
 }
 
 /// Records a new scrape of Kafka. `rules` is the path of the exporter's `kafka-kraft-3_0_0.yml`.
-pub fn record(context: &RunContext, rules: &str) -> Result<(), String> {
-    let rules_hash = hash(&read(rules.as_ref())?);
-    let version = context.pin("JMX_EXPORTER")?;
-    let plugin = context.pin("MAVEN_DEPENDENCY_PLUGIN")?;
-    let work_dir = context.scratch_dir("exporter")?.display().to_string();
-    capture_stdout(Command::new("mvn").args(["-q", "-B"]).args([
-        format!("org.apache.maven.plugins:maven-dependency-plugin:{plugin}:copy"),
-        format!("-Dartifact=io.prometheus.jmx:jmx_prometheus_javaagent:{version}"),
-        format!("-DoutputDirectory={work_dir}"),
-    ]))?;
-    let http = format!("127.0.0.1:{}", ports::find_free()?);
-    let agent = format!("{work_dir}/jmx_prometheus_javaagent-{version}.jar={http}:{rules}");
-    let wrapper = vec!["env".into(), format!("JAVA_TOOL_OPTIONS=-javaagent:{agent}")];
+pub fn record(context: &RunContext, rules: &str, is_cluster: bool) -> Result<(), String> {
+    let exporter = Exporter::install(context, rules)?;
+    match is_cluster {
+        true => cluster::record(context, &exporter)?,
+        false => record_one_node(context, &exporter)?,
+    }
+    let _ = std::fs::remove_dir_all(&context.work_dir);
+    Ok(())
+}
+
+fn record_one_node(context: &RunContext, exporter: &Exporter) -> Result<(), String> {
+    let (http, wrapper) = exporter.attach()?;
     let kafka =
         Broker::start_wrapped(BrokerKind::Kafka, context, "metrics", &Settings::base(), wrapper)?;
     let page = run_load_and_scrape(context, &kafka, &http, KAFKA_PAUSE_SECONDS)?;
+    Recording::new(context, FOLDER)?.save(exporter, &trim_kafka_page(&page, &kafka))
+}
+
+/// The Prometheus JMX exporter, as an agent of Kafka's JVM.
+pub struct Exporter {
+    jar: String,
+    rules: String,
+    rules_hash: String,
+}
+
+impl Exporter {
+    fn install(context: &RunContext, rules: &str) -> Result<Exporter, String> {
+        let rules_hash = hash(&read(rules.as_ref())?);
+        let version = context.pin("JMX_EXPORTER")?;
+        let plugin = context.pin("MAVEN_DEPENDENCY_PLUGIN")?;
+        let work_dir = context.scratch_dir("exporter")?.display().to_string();
+        capture_stdout(Command::new("mvn").args(["-q", "-B"]).args([
+            format!("org.apache.maven.plugins:maven-dependency-plugin:{plugin}:copy"),
+            format!("-Dartifact=io.prometheus.jmx:jmx_prometheus_javaagent:{version}"),
+            format!("-DoutputDirectory={work_dir}"),
+        ]))?;
+        let jar = format!("{work_dir}/jmx_prometheus_javaagent-{version}.jar");
+        Ok(Exporter { jar, rules: rules.into(), rules_hash })
+    }
+
+    /// Returns a new HTTP address, and the wrapper of a broker that serves its page there.
+    fn attach(&self) -> Result<(String, Vec<String>), String> {
+        let http = format!("127.0.0.1:{}", ports::find_free()?);
+        let option = format!("JAVA_TOOL_OPTIONS=-javaagent:{}={http}:{}", self.jar, self.rules);
+        Ok((http, vec!["env".into(), option]))
+    }
+}
+
+/// The `kafka.txt` beside a `load.py`.
+struct Recording {
+    path: PathBuf,
+    /// The first line, which identifies the inputs that the recording depends on.
+    fingerprint: String,
+}
+
+impl Recording {
+    fn new(context: &RunContext, folder: &str) -> Result<Recording, String> {
+        let folder = context.root_dir.join(folder);
+        let [kafka, exporter, client] =
+            ["KAFKA", "JMX_EXPORTER", "CONFLUENT_KAFKA"].map(|name| context.pin(name));
+        let settings = Settings::from_dir(&folder)?.to_properties();
+        let load = hash(&(read(&folder.join("load.py"))? + &settings));
+        let fingerprint = format!(
+            "# Kafka {}, JMX exporter {}, client {}, load {load}",
+            kafka?, exporter?, client?
+        );
+        Ok(Recording { path: folder.join("kafka.txt"), fingerprint })
+    }
+
+    fn save(&self, exporter: &Exporter, page: &str) -> Result<(), String> {
+        let text =
+            format!("{}\n# rules {}\n{}\n", self.fingerprint, exporter.rules_hash, page.trim());
+        std::fs::write(&self.path, text).map_err(|e| format!("{:?}: {e}", self.path))
+    }
+
+    fn load(&self) -> Result<String, String> {
+        let text = read(&self.path)?;
+        match text.lines().next() == Some(&self.fingerprint) {
+            true => Ok(text),
+            false => Err(format!(
+                "{:?} is stale: see `compat-tests/run record-metrics --help`",
+                self.path
+            )),
+        }
+    }
+}
+
+fn trim_kafka_page(page: &str, kafka: &Broker) -> String {
     let page = page.replace(&kafka.work_dir.display().to_string(), "");
-    drop(kafka);
-    let _ = std::fs::remove_dir_all(&context.work_dir);
-    let lines: Vec<&str> = page.lines().filter(|line| should_record(line)).collect();
-    let text =
-        format!("{}\n# rules {rules_hash}\n{}\n", fingerprint_line(context)?, lines.join("\n"));
-    std::fs::write(context.root_dir.join(KAFKA_SCRAPE_FILE), text)
-        .map_err(|e| format!("{KAFKA_SCRAPE_FILE}: {e}"))
+    page.lines().filter(|line| should_record(line)).flat_map(|line| ["\n", line]).collect()
 }
 
 /// Filters out most of Kafka's page: JVM metrics, and requests that were never sent.
@@ -111,27 +181,9 @@ fn should_record(line: &str) -> bool {
     !is_unused && (name.starts_with("kafka_") || name.starts_with("process_"))
 }
 
-/// The recording's first line, which identifies the inputs it depends on.
-fn fingerprint_line(context: &RunContext) -> Result<String, String> {
-    let [kafka, exporter, client] =
-        ["KAFKA", "JMX_EXPORTER", "CONFLUENT_KAFKA"].map(|name| context.pin(name));
-    let load =
-        hash(&(read(&context.root_dir.join(LOAD_SCRIPT))? + &Settings::base().to_properties()));
-    Ok(format!("# Kafka {}, JMX exporter {}, client {}, load {load}", kafka?, exporter?, client?))
-}
-
 fn compare_with_kafka(context: &RunContext, page: &str) -> Result<Vec<TestResult>, String> {
-    let record = read(&context.root_dir.join(KAFKA_SCRAPE_FILE))?;
-    if record.lines().next() != Some(&fingerprint_line(context)?) {
-        return Err(format!(
-            "{KAFKA_SCRAPE_FILE} is stale: run `compat-tests/run record-metrics RULES`"
-        ));
-    }
-    compare::compare_pages(
-        &record,
-        page,
-        &read(&context.root_dir.join("operations/metrics/differences"))?,
-    )
+    let kafka = Recording::new(context, FOLDER)?.load()?;
+    compare::compare_pages(&kafka, page, &read(&context.root_dir.join(DIFFERENCES_FILE))?, "")
 }
 
 fn scrape_ottla(context: &RunContext) -> Result<String, String> {
@@ -165,13 +217,13 @@ fn run_load_and_scrape(
     http: &str,
     pause_seconds: u32,
 ) -> Result<String, String> {
-    let python = format!("confluent-kafka-{}/bin/python", context.pin("CONFLUENT_KAFKA")?);
     let args = [broker.bootstrap(), format!("http://{http}/metrics"), pause_seconds.to_string()];
-    capture_stdout(
-        Command::new(context.cache_dir.join(python))
-            .arg(context.root_dir.join(LOAD_SCRIPT))
-            .args(args),
-    )
+    capture_stdout(python(context)?.arg(context.root_dir.join(LOAD_SCRIPT)).args(args))
+}
+
+fn python(context: &RunContext) -> Result<Command, String> {
+    let path = format!("confluent-kafka-{}/bin/python", context.pin("CONFLUENT_KAFKA")?);
+    Ok(Command::new(context.cache_dir.join(path)))
 }
 
 fn capture_stdout(command: &mut Command) -> Result<String, String> {
