@@ -176,11 +176,13 @@ fn an_empty_log_that_loses_its_state_after_an_orderly_stop_still_counts_as_never
         disk.shut_down(dir, log);
         let path = disk.path.join("orders-0/partition.metadata");
         disk.files.write(&path, &disk.files.read(&path).unwrap()[..kept_bytes]).unwrap();
-        let (dir, mut log) = disk.reopen(Some(7));
+        let dir = disk.open().unwrap();
+        let mut log = *disk.load(&dir, Some(7)).logs.remove(0).log;
         assert!(log.is_never_compacted(), "{kept_bytes}");
         fill(&mut log, 2);
         disk.shut_down(dir, log);
         // Without a topic id, the replica that claims the log stores its state.
-        assert_eq!(disk.reopen(Some(7)).1.is_never_compacted(), kept_bytes > 0);
+        let loaded = disk.load(&disk.open().unwrap(), Some(7));
+        assert_eq!(loaded.logs[0].log.is_never_compacted(), kept_bytes > 0);
     }
 }
