@@ -124,6 +124,10 @@ impl<'a> ManifestChange<'a> {
         if self.landed.version == 0
             && let Some(lost) = self.folder.lost_manifest().await?
         {
+            // Another leader may have written the first manifest, and more, since this change began.
+            if self.folder.manifest().await?.version > 0 {
+                return Err(StoreError::Conflict.into());
+            }
             self.manifest.version = lost.version;
             self.manifest.past.first_generation = lost.past.first_generation;
             self.discards.has_records = true;

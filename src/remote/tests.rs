@@ -283,3 +283,15 @@ async fn a_lost_manifest_or_owner_is_told_from_an_interrupted_first_swap() {
         assert_eq!(bucket.check_unused().await.is_ok(), version == 0);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_first_manifest_that_another_leader_has_just_written_is_not_taken_for_lost() {
+    let it = TestBucket::with_chunks(0).await;
+    let points = Some(Points { retention_ms: 60_000, start_ms: 0 });
+    let mut late = it.begin(1).await.unwrap().with_points(points);
+    for offset in 0..2 {
+        it.upload(chunk(offset)).await.commit().await.unwrap();
+    }
+    it.env.clock.sleep(Duration::from_secs(1)).await;
+    assert_eq!((late.swap().await, it.keys(".point")), (Err(CONFLICT), vec![]));
+}
