@@ -55,7 +55,7 @@ groups:
           summary: This broker stays over 100 000 records behind the leader of a partition.
           runbook: docs/operate/troubleshooting.md#replicas-are-out-of-sync
 
-      # One restart shrinks many ISRs at once, so this counts the occasions.
+      # One slow follower shrinks many ISRs at once, so this counts the occasions.
       - alert: OttlaIsrFlaps
         expr: changes(kafka_server_replicamanager_isrshrinks_total{job="ottla"}[30m]) > 5
         labels: { severity: warning }
@@ -71,7 +71,7 @@ groups:
           runbook: docs/operate/troubleshooting.md#records-were-truncated
 
       - alert: OttlaNoActiveController
-        expr: sum without (instance, node_id) (kafka_controller_kafkacontroller_activecontrollercount{job="ottla"}) < 1
+        expr: sum without (instance, node_id, pod) (kafka_controller_kafkacontroller_activecontrollercount{job="ottla"}) < 1
         for: 1m
         labels: { severity: critical }
         annotations:

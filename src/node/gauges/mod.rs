@@ -31,7 +31,10 @@ pub fn register_broker(broker: &Arc<Broker>, frames: MemoryPool, draining: Arc<A
             let changes = delta
                 .changed_partitions()
                 .filter_map(|change| Some((change.before?, change.after)));
-            changes.for_each(|(before, after)| count_change(&metrics, id, before, after));
+            let is_active = |id| delta.after.broker(id).is_some_and(|it| it.is_active());
+            for (before, after) in changes {
+                count_change(&metrics, id, before, after, &is_active);
+            }
         }
     });
     // The broker owns the metrics, so a strong reference would be a cycle.
@@ -56,17 +59,21 @@ pub fn register_broker(broker: &Arc<Broker>, frames: MemoryPool, draining: Arc<A
     });
 }
 
+/// As in Kafka, a shrink counts only if the leader has dropped a follower. The controller removes
+/// those that stop, are fenced or are reassigned.
 fn count_change(
     metrics: &Metrics,
     id: BrokerId,
     before: &PartitionRegistration,
     after: &PartitionRegistration,
+    is_active: &dyn Fn(BrokerId) -> bool,
 ) {
     if before.leader == Some(id) && after.leader == Some(id) {
-        let exceeds =
-            |one: &[BrokerId], other: &[BrokerId]| one.iter().any(|id| !other.contains(id));
-        metrics.isr_shrinks.inc_by(exceeds(&before.isr, &after.isr).into());
-        metrics.isr_expands.inc_by(exceeds(&after.isr, &before.isr).into());
+        let is_dropped = |id: &BrokerId| {
+            !after.isr.contains(id) && after.replicas.contains(id) && is_active(*id)
+        };
+        metrics.isr_shrinks.inc_by(before.isr.iter().any(is_dropped).into());
+        metrics.isr_expands.inc_by(after.isr.iter().any(|id| !before.isr.contains(id)).into());
     }
 }
 
@@ -109,6 +116,7 @@ mod tests {
     fn changes_of_in_sync_replicas_are_counted() {
         let led = |leader, isr: &[i32]| PartitionRegistration {
             leader: Some(BrokerId(leader)),
+            replicas: [1, 2, 3].map(BrokerId).into_iter().collect(),
             isr: isr.iter().copied().map(BrokerId).collect(),
             ..PartitionRegistration::default()
         };
@@ -119,9 +127,13 @@ mod tests {
             (led(2, &[2]), [0, 0]),
         ] {
             let metrics = Metrics::new();
-            count_change(&metrics, BrokerId(1), &led(1, &[1, 2]), &after);
+            count_change(&metrics, BrokerId(1), &led(1, &[1, 2]), &after, &|_| true);
             let counters = [metrics.isr_shrinks, metrics.isr_expands];
             assert_eq!(counters.map(|counter| counter.get()), expected, "{after:?}");
         }
+
+        let metrics = Metrics::new();
+        count_change(&metrics, BrokerId(1), &led(1, &[1, 2]), &led(1, &[1]), &|_| false);
+        assert_eq!(metrics.isr_shrinks.get(), 0, "the follower is stopping");
     }
 }

@@ -185,10 +185,10 @@ impl ReplicaReader {
             self.wait_for_data(&mut params, &mut plan).await;
         }
         let result = plan.result;
-        match params.reader {
-            FetchReader::Follower(_) | FetchReader::Repair => self.count_replicated(&result),
-            _ => self.count_fetched(&result),
+        if matches!(params.reader, FetchReader::Follower(_) | FetchReader::Repair) {
+            self.count_replicated(&result);
         }
+        self.count_fetched(&result);
         result
     }
 
