@@ -1,7 +1,7 @@
 //! A broker's part in balancing: it measures its directories for the controller, and evens them out.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_base::common::{BrokerId, CompactSort, TopicPartition};
@@ -11,6 +11,9 @@ use ottla_controller::{
 };
 use ottla_metadata::Image;
 use ottla_replica::{LogDescription, OnlineDirDescription, Replicas};
+
+/// A directory that is crowded in more surveys in a row cannot evict, as while the bucket is away.
+const CROWDED_SURVEYS_MAX: u32 = 5;
 
 struct Directory {
     path: String,
@@ -23,13 +26,13 @@ struct Directory {
 pub(super) struct DiskSurveyor {
     id: BrokerId,
     replicas: Arc<Replicas>,
-    /// The directories that were crowded at the last survey.
-    crowded_paths: BTreeSet<String>,
+    /// By path, in how many of the last surveys in a row a directory was crowded.
+    crowded_counts: BTreeMap<String, u32>,
 }
 
 impl DiskSurveyor {
     pub fn new(id: BrokerId, replicas: &Arc<Replicas>) -> Self {
-        Self { id, replicas: replicas.clone(), crowded_paths: BTreeSet::new() }
+        Self { id, replicas: replicas.clone(), crowded_counts: BTreeMap::new() }
     }
 
     /// Blocks on the disks.
@@ -45,7 +48,12 @@ impl DiskSurveyor {
                 }
             }
         }
-        to_report(&dirs, image)
+        self.replicas.log_dirs.direct_moves_to(&Vec::from_iter(roomy(&dirs).map(|it| &*it.path)));
+        let is_arriving = |name: &TopicPartition| {
+            let partition = image.topic(&name.topic).and_then(|it| it.partition(name.partition));
+            partition.is_some_and(|it| it.adding_replicas.contains(&self.id))
+        };
+        to_report(&dirs, image, is_arriving)
     }
 
     /// A replica that is on its way here may need the same room.
@@ -56,12 +64,11 @@ impl DiskSurveyor {
 
     fn measure(&mut self, free_percent: u64) -> Vec<Directory> {
         let (log_dirs, mut dirs) = (&self.replicas.log_dirs, Vec::new());
-        let were_crowded = std::mem::take(&mut self.crowded_paths);
         for description in log_dirs.describe(None) {
             let (path, Some(mut dir)) = (description.path, description.online) else { continue };
-            self.crowded_paths.extend(dir.is_crowded.then(|| path.clone()));
-            // A directory stays crowded only if it cannot evict, as while the bucket is away.
-            if dir.is_crowded && were_crowded.contains(&path) {
+            let crowded_count = self.crowded_counts.entry(path.clone()).or_default();
+            *crowded_count = if dir.is_crowded { crowded_count.saturating_add(1) } else { 0 };
+            if *crowded_count > CROWDED_SURVEYS_MAX {
                 dir.logs.iter_mut().for_each(|it| it.evictable_bytes = 0);
             }
             let leftovers = log_dirs.leftovers(&path);
@@ -95,13 +102,28 @@ fn space_of(dir: &OnlineDirDescription, deleted_bytes: u64, free_percent: u64) -
     }
 }
 
-fn to_report(dirs: &[Directory], image: &Image) -> DiskReport {
+/// The directories with at least half the room of the roomiest.
+fn roomy(dirs: &[Directory]) -> impl Iterator<Item = &Directory> {
+    let room_bytes_max =
+        dirs.iter().filter_map(|it| it.space).map(|it| it.room_bytes).max().unwrap_or(0);
+    dirs.iter()
+        .filter(move |dir| dir.space.is_some_and(|it| it.room_bytes >= room_bytes_max.div_ceil(2)))
+}
+
+fn to_report(
+    dirs: &[Directory],
+    image: &Image,
+    is_arriving: impl Fn(&TopicPartition) -> bool,
+) -> DiskReport {
     let mut logs = Vec::from_iter(dirs.iter().flat_map(|it| &it.logs).filter(|it| !it.is_future));
     logs.compact_sort_by_key(|it| Reverse(it.size_bytes));
     let largest = logs.iter().take(DiskReport::LOGS_MAX).filter_map(|it| {
         Some(((image.topics().id(&it.partition.topic)?, it.partition.partition), size_of(it)))
     });
     let mut space = PlanSpace::sum(dirs.iter().filter_map(|it| it.space));
+    let receiving = dirs.iter().filter(|dir| dir.logs.iter().any(|it| is_arriving(&it.partition)));
+    let rooms = roomy(dirs).chain(receiving).filter_map(|it| it.space).map(|it| it.room_bytes);
+    space.replica_bytes_max = rooms.min().unwrap_or(0);
     // A move between the directories has yet to take its room.
     let futures = dirs.iter().flat_map(|it| &it.logs).filter(|it| it.is_future);
     let moving = BTreeSet::from_iter(futures.map(|it| &it.partition));
@@ -181,10 +203,12 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_has_the_room_of_all_its_directories_but_a_replica_only_that_of_the_fullest() {
-        let dirs = [directory("/a", &[log(0, 800, 0)], 0), directory("/b", &[], 0)];
-        let space = to_report(&dirs, &Image::default()).space;
-        assert_eq!((space.room_bytes, space.replica_bytes_max), (900, 50));
+    fn a_replica_must_fit_into_each_directory_that_may_get_it() {
+        let dirs = [("/a", 800), ("/b", 100), ("/c", 0)];
+        let dirs = [0, 1, 2].map(|it| directory(dirs[it].0, &[log(it as i32, dirs[it].1, 0)], 0));
+        let space = |index| to_report(&dirs, &Image::default(), |it| it.partition == index).space;
+        assert_eq!((space(2).room_bytes, space(2).replica_bytes_max), (1650, 750));
+        assert_eq!(space(0).replica_bytes_max, 50);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use arc_swap::ArcSwap;
 use super::disk_survey::DiskSurveyor;
 use super::{BrokerLifecycle, ReplicaFetchers};
 use ottla_base::common::{BrokerId, lock};
-use ottla_base::env::Env;
+use ottla_base::env::{Env, Instant};
 use ottla_config::BrokerConfig;
 use ottla_controller::{DiskReport, ReportHealthParams, ReportHealthResult};
 use ottla_metadata::Publisher;
@@ -22,6 +22,8 @@ const INTERVAL_MIN: Duration = Duration::from_millis(200);
 const INTERVALS_PER_LAG_LIMIT: u32 = 8;
 const DISK_INTERVAL: Duration = Duration::from_secs(3);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// No election of a controller takes this long.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
 
 pub struct HealthReporter {
     lifecycle: Arc<BrokerLifecycle>,
@@ -30,6 +32,8 @@ pub struct HealthReporter {
     committed_metadata: Arc<Publisher>,
     unreachable_brokers: Mutex<Vec<BrokerId>>,
     unreachable_from: Mutex<Vec<BrokerId>>,
+    /// Since when no controller has answered a report.
+    unanswered_since: Mutex<Option<Instant>>,
     /// A measurement that the next report takes along.
     disks: Mutex<Option<DiskReport>>,
 }
@@ -49,6 +53,7 @@ impl HealthReporter {
             committed_metadata: committed_metadata.clone(),
             unreachable_brokers: Mutex::default(),
             unreachable_from: Mutex::default(),
+            unanswered_since: Mutex::default(),
             disks: Mutex::default(),
         })
     }
@@ -56,6 +61,15 @@ impl HealthReporter {
     /// The number of brokers that cannot reach this one.
     pub fn unreachable_from_count(&self) -> usize {
         lock(&self.unreachable_from).len()
+    }
+
+    /// The leaders that this broker cannot reach, once no controller has told it for long what came of that.
+    pub fn lost_leaders(&self) -> Vec<BrokerId> {
+        let now = self.lifecycle.controller.clock().now();
+        match lock(&self.unanswered_since).is_some_and(|since| since + SILENCE_MAX <= now) {
+            true => lock(&self.unreachable_brokers).clone(),
+            false => Vec::new(),
+        }
     }
 
     pub fn has_working_dir(&self) -> bool {
@@ -120,6 +134,8 @@ impl HealthReporter {
                 let survey = move || lock(&surveyor).survey(&image, &config.replication);
                 let report = env.tasks.spawn_blocking(survey).await;
                 *lock(&self.disks) = report.ok();
+            } else {
+                self.replicas.log_dirs.direct_moves_to(&[]);
             }
             env.clock.sleep(DISK_INTERVAL).await;
         }
@@ -144,6 +160,8 @@ impl HealthReporter {
             controller.set_local_disk_suspect(!report.stalled_dirs.is_empty());
             // The heartbeats log it if the controller does not answer.
             let result = controller.submit(report, clock.deadline_in(REQUEST_TIMEOUT)).await;
+            let since = lock(&self.unanswered_since).unwrap_or(clock.now());
+            *lock(&self.unanswered_since) = result.is_err().then_some(since);
             let is_handover_open = result.as_ref().is_ok_and(|it| it.is_handover_open);
             result.into_iter().for_each(|result| self.apply(result));
             let is_urgent = is_handover_open || log_dirs.has_slow_dir();

@@ -51,7 +51,7 @@ pub enum BalancerStatus {
     Awaiting(BrokerId),
     #[error("the balancer waits for the failed directory of broker {0}")]
     AwaitingDirectory(BrokerId),
-    #[error("the balancer gives broker {0} nothing, because one of its disks is too full")]
+    #[error("the balancer gives broker {0} nothing, because its disks are too full")]
     NoRoom(BrokerId),
     #[error(
         "the balancer does nothing while {down} of {all} brokers are down; start or retire them"

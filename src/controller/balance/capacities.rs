@@ -10,8 +10,8 @@ use ottla_base::common::{BrokerId, IntoBTree};
 const LARGE_COPIES_MAX: usize = 8;
 /// It may have more, as long as the throttle lets them all through in this time. That is two steps.
 const WINDOW_SECONDS: u64 = 2;
-/// Creating a log and admitting it to the ISR costs about as much as copying this.
-const COPY_BYTES_MIN: u64 = 256 << 10;
+/// Even an empty replica has to be created and admitted to the ISR.
+const COPIES_MAX: usize = 400;
 
 #[derive(Clone, Copy, Default)]
 struct Capacity {
@@ -50,8 +50,8 @@ impl Capacities {
 
     pub fn is_busy(&self, id: BrokerId, size: LogSize) -> bool {
         let Capacity { copy_count, copy_bytes, .. } = self.of(id);
-        copy_count >= LARGE_COPIES_MAX
-            && copy_bytes.saturating_add(size.size_bytes.max(COPY_BYTES_MIN)) > self.window_bytes
+        let is_window_full = copy_bytes.saturating_add(size.size_bytes) > self.window_bytes;
+        copy_count >= if is_window_full { LARGE_COPIES_MAX } else { COPIES_MAX }
     }
 
     pub fn take_room(&mut self, id: BrokerId, size: LogSize) {
@@ -62,8 +62,7 @@ impl Capacities {
         for id in [leader, new] {
             let capacity = self.by_broker.entry(id).or_default();
             capacity.copy_count += 1;
-            capacity.copy_bytes =
-                capacity.copy_bytes.saturating_add(size.size_bytes.max(COPY_BYTES_MIN));
+            capacity.copy_bytes = capacity.copy_bytes.saturating_add(size.size_bytes);
         }
     }
 }

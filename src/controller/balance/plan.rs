@@ -36,7 +36,7 @@ impl PlanSpace {
         Self { used_bytes, capacity_bytes, room_bytes, replica_bytes_max: room_bytes }
     }
 
-    /// Sets room aside for a copy, which may end up in the fullest directory.
+    /// Sets room aside for a copy, which may end up in the same directory as the next.
     pub fn take(&mut self, size_bytes: u64) {
         self.room_bytes = self.room_bytes.saturating_sub(size_bytes);
         self.replica_bytes_max = self.replica_bytes_max.saturating_sub(size_bytes);
@@ -52,13 +52,13 @@ impl PlanSpace {
         }
     }
 
-    /// The space of several directories. A single replica must fit into each.
+    /// The space of several directories. A single replica goes to the roomiest.
     pub fn sum(dirs: impl Iterator<Item = Self>) -> Self {
         let add = |a: Self, b: Self| Self {
             used_bytes: a.used_bytes.saturating_add(b.used_bytes),
             capacity_bytes: a.capacity_bytes.saturating_add(b.capacity_bytes),
             room_bytes: a.room_bytes.saturating_add(b.room_bytes),
-            replica_bytes_max: a.replica_bytes_max.min(b.replica_bytes_max),
+            replica_bytes_max: a.replica_bytes_max.max(b.replica_bytes_max),
         };
         dirs.reduce(add).unwrap_or_default()
     }

@@ -34,7 +34,7 @@ impl Cluster {
         let keys = ReplicationKeys {
             balancer_enable: true,
             balancer_delay_ms: 10_000,
-            balancer_throttled_rate: 1 << 20,
+            balancer_throttled_rate: 40,
             balancer_dead_broker_timeout_ms: 50_000,
             ..BrokerConfig::default().replication
         };
@@ -277,7 +277,7 @@ fn turning_the_balancer_off_restores_the_factor_even_after_a_target_has_died() {
 #[test]
 fn small_replicas_move_as_fast_as_the_throttle_allows() {
     let mut it = Cluster { can_copy: false, ..Cluster::new() };
-    it.keys.balancer_throttled_rate = 50 << 20;
+    it.keys.balancer_throttled_rate = 1000;
     assert_eq!(it.run(11).0[3..], [12, 12]);
 }
 
@@ -353,7 +353,15 @@ fn marks_survive_a_replacement_of_the_cluster_s_settings() {
 fn a_partition_awaits_a_lagging_broker_only_if_that_one_is_its_spare_replica() {
     let mut it = Cluster::new().controller;
     it.fence(1);
-    let awaiting = |id, min_isr| it.image().count_awaiting(BrokerId(id), min_isr);
+    let awaiting = |id, min_isr| it.image().count_awaiting(BrokerId(id), min_isr, &[]);
     assert_eq!([1, 2, 3].map(|min_isr| awaiting(1, min_isr)), [0, 20, 0]);
     assert_eq!(awaiting(2, 2), 0);
+}
+
+#[test]
+fn a_broker_that_is_cut_off_does_not_trust_its_place_in_the_isr() {
+    let it = Cluster::new().controller;
+    let followed = it.image().topics().partitions().filter(|it| it.2.leader == Some(BrokerId(2)));
+    let awaiting = |lost: &[BrokerId]| it.image().count_awaiting(BrokerId(1), 2, lost);
+    assert_eq!((awaiting(&[]), awaiting(&[BrokerId(2)])), (0, followed.count()));
 }

@@ -71,7 +71,12 @@ impl ClusterView {
 
     fn count_awaiting(&self, config: &BrokerConfig) -> usize {
         let min_isr = config.topic_defaults.min_insync_replicas as usize;
-        self.broker_id.map_or(0, |id| self.committed_metadata.image().count_awaiting(id, min_isr))
+        let Some((id, reporter)) =
+            self.broker_id.zip(self.reporter.as_ref().and_then(Weak::upgrade))
+        else {
+            return 0;
+        };
+        self.committed_metadata.image().count_awaiting(id, min_isr, &reporter.lost_leaders())
     }
 
     pub fn health(&self) -> http::Health {

@@ -74,8 +74,8 @@ messages! {
         disks: [BrokerDisks], "2+", tag 0;
     }
 
-    /// For the balancer. No log that is left out has more than `other_log_bytes`. `room_bytes` is that of the
-    /// fullest directory, and the tagged fields are sums over the directories.
+    /// For the balancer. No log that is left out has more than `other_log_bytes`. `room_bytes` is what one
+    /// replica may take, and the tagged fields are sums over the directories.
     struct BrokerDisks {
         room_bytes: int64, "2+";
         logs: [LogSize], "2+";

@@ -1,6 +1,7 @@
 //! Chooses the directories of new logs, and creates the logs there.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::directories::{LogDirectories, NO_DIR};
@@ -61,6 +62,22 @@ impl LogDirectories {
             .filter(|index| !self.is_offline(*index) && !self.refuses_new_logs(*index))
             .or_else(|| (0..self.opened().len()).min_by_key(rank))
             .unwrap_or(NO_DIR)
+    }
+
+    /// From now on, the replicas that reassignments add go to the directories at `paths`, if there are any.
+    pub fn direct_moves_to(&self, paths: &[&str]) {
+        for dir in self.opened() {
+            dir.takes_moves.store(paths.contains(&dir.absolute_path()), Ordering::Relaxed);
+        }
+    }
+
+    /// Of those, the one with the fewest logs.
+    pub(super) fn select_for_move(&self, planned: &[Vec<NewLog>]) -> Option<usize> {
+        let dirs = self.opened().iter().enumerate();
+        let dirs =
+            dirs.filter(|(_, it)| it.takes_moves.load(Ordering::Relaxed) && !self.is_cordoned(it));
+        dirs.min_by_key(|(index, it)| it.log_count() + planned[*index].len())
+            .map(|(index, _)| index)
     }
 
     fn is_exhausted(self: &Arc<Self>, dir_index: usize) -> bool {
@@ -177,9 +194,11 @@ impl LogDirectories {
 
 #[cfg(test)]
 mod tests {
+    use crate::partition::{FollowerStep, LeaderRecords};
     use crate::testing::*;
     use ottla_base::env::{FileOp, Files, SimFiles};
-    use ottla_storage::LogDirOptions;
+    use ottla_protocol::records::metadata::MetadataRecord;
+    use ottla_storage::{LogDirOptions, Reliance};
 
     async fn started_node(disk: &SimFiles) -> TestNode {
         let options = LogDirOptions { reserve_bytes: Some(1 << 20), ..LogDirOptions::default() };
@@ -202,6 +221,43 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn many_new_logs_are_spread_evenly() {
         assert_eq!(create_150_logs(&mut started_node(&SimFiles::default()).await), [75, 75]);
+    }
+
+    /// Broker 2 leads the partition, which a reassignment adds to this one.
+    fn add_replica(node: &mut TestNode) {
+        node.create_topic("new", 2, 0, &[]);
+        let MetadataRecord::Partition(mut record) = partition_record(2, 0, 2, &[2]) else {
+            unreachable!()
+        };
+        (record.replicas, record.adding_replicas) = (vec![2, 1], vec![1]);
+        node.apply([record.into()]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_replica_that_is_moved_here_goes_where_the_balancer_has_found_room() {
+        let mut node = started_node(&SimFiles::default()).await;
+        node.replicas.log_dirs.direct_moves_to(&["/b"]);
+        add_replica(&mut node);
+        assert_eq!(node.replicas.topics.partition("new", 0).unwrap().dir_index(), 1);
+        assert_eq!(node.replicas.log_dirs.select_for_new_log(None, &[]), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_replica_that_is_moved_here_stops_while_producers_still_have_room() {
+        let disk = SimFiles::default();
+        let mut node = started_node(&disk).await;
+        add_replica(&mut node);
+        let partition = node.replicas.topics.partition("new", 0).unwrap();
+        let FollowerStep::Fetch { position, .. } = partition.next_follower_step() else {
+            panic!("no fetch")
+        };
+        let (batches, reliance) = (&batch(&["v"]), Reliance::NONE);
+        let records = LeaderRecords { batches, high_watermark: 0, start_offset: 0, reliance };
+        disk.set_free_bytes(5 << 18);
+        assert!(partition.append_replicated(position, &records, 0).is_err_and(|it| it.is_full()));
+        assert_eq!(node.append(batch(&["v"])).await, 0);
+        disk.set_free_bytes(2 << 20);
+        assert!(partition.append_replicated(position, &records, 0).is_ok());
     }
 
     #[tokio::test(start_paused = true)]

@@ -47,6 +47,8 @@ pub struct ManagedLogDir {
     pub(super) has_unsynced_entries: AtomicBool,
 
     pub(super) findings: Mutex<DiskFindings>,
+    /// The balancer counts on this directory for the replicas that it moves here.
+    pub(super) takes_moves: AtomicBool,
 }
 
 impl ManagedLogDir {
@@ -69,6 +71,7 @@ impl ManagedLogDir {
             has_unsynced_entries: AtomicBool::new(false),
 
             findings: Mutex::default(),
+            takes_moves: AtomicBool::new(false),
         }
     }
 

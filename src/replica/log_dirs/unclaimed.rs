@@ -140,7 +140,8 @@ impl UnclaimedLogs {
             {
                 let preferred =
                     self.preferred_dirs.get(&claim.name).copied().or(claim.assigned_index());
-                let dir_index = log_dirs.select_for_new_log(preferred, &planned);
+                let for_move = || log_dirs.select_for_move(&planned).filter(|_| claim.is_adding);
+                let dir_index = log_dirs.select_for_new_log(preferred.or_else(for_move), &planned);
                 planned[dir_index].push(claim.new_log());
             }
         }
@@ -259,6 +260,8 @@ pub struct LogClaim<'a> {
     pub is_startup: bool,
     pub policy: LogPolicy,
     pub has_other_leader: bool,
+    /// A reassignment is adding the replica.
+    pub is_adding: bool,
     pub is_restored: bool,
     /// See [`ottla_metadata::PartitionRegistration::restart_epoch`].
     pub has_restarted: bool,

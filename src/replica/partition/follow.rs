@@ -140,10 +140,14 @@ impl Partition {
         self.with_disk(|state, wakeups| {
             let high_watermark = state.high_watermark().max(records.high_watermark);
             let is_closed = state.role().partition.is_closed();
+            let is_arriving =
+                state.role().is_arriving(self.broker_id) && !records.batches.is_empty();
             let Some(log) = log_at(state, position) else { return Ok(ReplicatedAppend::default()) };
+            let room = if is_arriving { log.check_room_for_move(records.batches) } else { Ok(()) };
             // A full disk must not keep the log start from moving, which is what frees space.
-            let reserved =
-                log.reserve_for_replicated(records.batches, is_internal_topic(&self.topic));
+            let reserved = room.and_then(|()| {
+                log.reserve_for_replicated(records.batches, is_internal_topic(&self.topic))
+            });
             let segment = log.active_base_offset();
             let result = reserved.and_then(|()| {
                 log.append_replicated(

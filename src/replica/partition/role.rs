@@ -79,6 +79,12 @@ impl ReplicaRole {
         usize::try_from(config.min_insync_replicas).unwrap_or(1).min(self.partition.replicas.len())
     }
 
+    /// Whether a reassignment is adding this replica, and no commit waits for it yet.
+    #[inline]
+    pub fn is_arriving(&self, id: BrokerId) -> bool {
+        self.partition.adding_replicas.contains(&id) && !self.isr().contains(&id)
+    }
+
     /// How many others must be in sync for a replica with a full disk to stay away. One would not
     /// do: equal disks fill together, and their replicas would leave one after the other.
     pub fn min_isr_for_handover(&self, config: &TopicConfig) -> usize {

@@ -6,6 +6,7 @@ use super::state::last_stable_offset;
 use super::{Partition, ReplicaRole};
 use ottla_base::common::{BrokerId, Offset, TopicPartition, lock};
 use ottla_base::telemetry::ScrapedMetric;
+use ottla_config::BucketMode;
 use ottla_storage::Log;
 
 /// The metrics of one replica. As in Kafka, the replication counts are zero on a follower.
@@ -108,6 +109,9 @@ impl Partition {
 
     /// Describes the current and the future log, each with the index of its directory.
     pub(crate) fn describe_logs(&self) -> Vec<(usize, LogDescription)> {
+        // A crowded disk rolls, uploads and evicts without waiting for any setting.
+        let can_evict =
+            matches!(self.config().bucket_mode(), BucketMode::Tiered | BucketMode::ReadOnly);
         let describe = |log: &Log, offset_lag, is_future| LogDescription {
             partition: self.name(),
             size_bytes: log.size_bytes(),
@@ -118,7 +122,7 @@ impl Partition {
         self.with_state(|state, _| {
             let Some(log) = state.log() else { return Vec::new() };
             let lag = (state.high_watermark() - log.end_offset()).max(0);
-            let evictable_bytes = log.bytes_of_segments_below(self.presumed_bucket_end(state));
+            let evictable_bytes = if can_evict { log.size_bytes() } else { 0 };
             let current = LogDescription { evictable_bytes, ..describe(log, lag, false) };
             let mut logs = vec![(self.dir_index(), current)];
             if let Some(future) = state.future() {

@@ -173,16 +173,6 @@ impl Partition {
         })
     }
 
-    /// Below this offset, a crowded disk may evict. A follower reads the manifest only then, and until then
-    /// presumes that its leader keeps up.
-    pub(super) fn presumed_bucket_end(&self, state: &PartitionState) -> Offset {
-        match self.config().bucket_mode() {
-            BucketMode::Tiered if state.is_leader() => state.tier.uploads.end_offset,
-            BucketMode::Tiered => state.high_watermark(),
-            _ => 0,
-        }
-    }
-
     /// This does not take the lock of the state.
     pub(crate) fn is_replicated(&self) -> bool {
         lock(&self.registration).as_ref().is_some_and(|it| it.replicas.len() > 1)

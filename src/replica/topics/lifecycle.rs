@@ -489,6 +489,7 @@ impl ReplicaLifecycle {
             has_restarted: change.after.restart_epoch().is_some(),
             epoch_floor: change.after.epoch_floor(),
             policy: LogPolicy::new(&topic.config(), change.after),
+            is_adding: change.after.adding_replicas.contains(&self.broker_id),
             is_restored: change.after.restore_point.is_some(),
             has_other_leader: change.after.leader.is_some_and(|id| id != self.broker_id),
         }

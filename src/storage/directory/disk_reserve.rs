@@ -82,6 +82,26 @@ impl DiskReserve {
         self.charge_above(self.reserve_bytes / 2, size_bytes, path)
     }
 
+    /// Call this before a reassignment's copy is charged. It must stop before producers are refused, and
+    /// so its refusal does not make the disk count as full.
+    pub(crate) fn check_room_for_move(
+        &self,
+        size_bytes: usize,
+        path: PathBuf,
+    ) -> Result<(), DiskError> {
+        let margin_bytes = self.reserve_bytes.saturating_add(2 * self.journal_reserve_bytes());
+        let needed_bytes = margin_bytes.saturating_add(size_bytes as u64);
+        match self.free_bytes(needed_bytes) {
+            Ok(free_bytes) if self.reserve_bytes > 0 && free_bytes < needed_bytes => {
+                let reason =
+                    format!("{free_bytes} bytes are free, and a new replica leaves {margin_bytes}");
+                let source = io::Error::new(io::ErrorKind::StorageFull, reason);
+                Err(DiskError { operation: "append to", path, source })
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Whether a coordinator may append. It asks before it decides on its batch, because a failed
     /// append makes it load its whole state again.
     #[inline]

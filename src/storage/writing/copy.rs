@@ -46,6 +46,15 @@ impl Log {
         }
     }
 
+    /// For the `batches` of a replica that a reassignment is adding.
+    ///
+    /// # Errors
+    /// A disk-full error if they would leave the directory's other logs little room.
+    #[cold]
+    pub fn check_room_for_move(&self, batches: &[u8]) -> Result<(), DiskError> {
+        self.dir.reserve.check_room_for_move(batches.len(), self.location.dir())
+    }
+
     /// Whether this log's directory has space for coordinators.
     #[inline]
     pub fn has_room_for_journal(&self) -> bool {

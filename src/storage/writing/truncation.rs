@@ -186,12 +186,6 @@ impl Log {
         Ok(())
     }
 
-    /// The size of the sealed segments that end at or before `offset`.
-    pub fn bytes_of_segments_below(&self, offset: Offset) -> u64 {
-        let below = self.sealed.iter().take_while(|it| it.next_base_offset <= offset);
-        below.map(|it| u64::from(it.size_bytes)).sum()
-    }
-
     /// The base offset of the segment that holds `offset`, or of the first one.
     pub fn segment_base_for(&self, offset: Offset) -> Offset {
         let bases =

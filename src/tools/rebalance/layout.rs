@@ -7,7 +7,7 @@ use kafka_protocol::messages::DescribeClusterRequest;
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 
 use crate::admin::{
-    Admin, ConfigEntry, Reassignments, RequestTarget, ResourceType, Topics, partitions_in,
+    Admin, ConfigEntry, Reassignments, Replica, RequestTarget, ResourceType, Topics, partitions_in,
     set_config,
 };
 use crate::options::Options;
@@ -16,7 +16,7 @@ use crate::reassign::throttles::FOLLOWER_RATE;
 use crate::reassign::{Assignment, assignment_of};
 use crate::{Exception, ToolError, ToolResult, java};
 use ottla_base::common::{BrokerId, CompactSort, IntoBTree, TopicPartition};
-use ottla_controller::{ConfigOperation, PlanSpace};
+use ottla_controller::{ConfigOperation, LogSize, PlanSpace};
 use ottla_metadata::{MAINTENANCE_KEY, RETIRED_KEY, parse_node_ids};
 use ottla_protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsResult,
@@ -24,6 +24,9 @@ use ottla_protocol::messages::describe_log_dirs::{
 
 /// How much of a disk's free space one plan may fill.
 const USABLE_PERCENT: u64 = 90;
+/// With the default reserve, a broker stops copying where this much, or this share of a small disk, is free.
+const MARGIN_BYTES_MAX: u64 = 48 << 20;
+const MARGIN_PERCENT: u64 = 15;
 
 #[derive(Default)]
 pub struct Layout {
@@ -36,8 +39,8 @@ pub struct Layout {
     /// Only the brokers that are up are in here.
     pub disks: BTreeMap<i32, Disks>,
     pub locations: Locations,
-    /// Without what can be evicted.
-    pub sizes: BTreeMap<TopicPartition, u64>,
+    /// That of each partition's largest replica.
+    pub sizes: BTreeMap<TopicPartition, LogSize>,
     pub marks: Marks,
 }
 
@@ -49,27 +52,25 @@ pub struct Disks {
 }
 
 impl Disks {
-    /// The tools choose the directory of each new replica, so it need only fit into the roomiest.
     pub fn space(&self) -> PlanSpace {
-        let replica_bytes_max = self.spaces.iter().map(|it| it.room_bytes).max().unwrap_or(0);
-        PlanSpace { replica_bytes_max, ..PlanSpace::sum(self.spaces.iter().copied()) }
+        PlanSpace::sum(self.spaces.iter().copied())
     }
 }
 
-fn kept_bytes(log: &DescribeLogDirsPartition) -> u64 {
-    u64::try_from(log.partition_size.saturating_sub(log.evictable_bytes)).unwrap_or(0)
+fn size_of(log: &DescribeLogDirsPartition) -> LogSize {
+    let bytes = |count: i64| count.max(0).unsigned_abs();
+    LogSize { size_bytes: bytes(log.partition_size), evictable_bytes: bytes(log.evictable_bytes) }
 }
 
 fn space_of(directory: &DescribeLogDirsResult) -> PlanSpace {
-    let logs = || directory.topics.iter().flat_map(|it| &it.partitions);
+    let sizes = || directory.topics.iter().flat_map(|it| &it.partitions).map(size_of);
     // An old broker does not tell its free space.
     let usable_bytes = u64::try_from(directory.usable_bytes).unwrap_or(u64::MAX);
-    let evictable = logs().map(|it| u64::try_from(it.evictable_bytes).unwrap_or(0));
-    let free_bytes = evictable.fold(usable_bytes, u64::saturating_add);
-    PlanSpace::new(
-        logs().map(kept_bytes).fold(0, u64::saturating_add),
-        free_bytes / 100 * USABLE_PERCENT,
-    )
+    let free_bytes = sizes().map(|it| it.evictable_bytes).fold(usable_bytes, u64::saturating_add);
+    let margin_bytes =
+        MARGIN_BYTES_MAX.min(directory.total_bytes.unsigned_abs() / 100 * MARGIN_PERCENT);
+    let room_bytes = free_bytes.saturating_sub(margin_bytes).min(free_bytes / 100 * USABLE_PERCENT);
+    PlanSpace::new(sizes().map(LogSize::kept_bytes).fold(0, u64::saturating_add), room_bytes)
 }
 
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -218,7 +219,26 @@ impl Layout {
                 result?;
             }
         }
+        layout.take_room_of_moves();
         Ok(layout)
+    }
+
+    /// What a move under way has copied so far is counted twice.
+    fn take_room_of_moves(&mut self) {
+        for (partition, it) in &self.ongoing {
+            let size_bytes = self.size(partition).kept_bytes();
+            for broker in it.adding_replicas.iter().map(|id| id.0) {
+                let Some(disks) = self.disks.get_mut(&broker) else { continue };
+                let path =
+                    self.locations.current.get(&Replica { broker, partition: partition.clone() });
+                let index = disks.paths.iter().position(|it| Some(it) == path).unwrap_or(0);
+                disks.spaces.get_mut(index).into_iter().for_each(|it| it.take(size_bytes));
+            }
+        }
+    }
+
+    pub fn size(&self, partition: &TopicPartition) -> LogSize {
+        self.sizes.get(partition).copied().unwrap_or_default()
     }
 
     fn add_disks(&mut self, admin: &mut Admin, broker: i32) -> ToolResult {
@@ -232,7 +252,7 @@ impl Layout {
                     .sizes
                     .entry(TopicPartition::new(topic.name.as_str(), log.partition_index))
                     .or_default();
-                *size = kept_bytes(log).max(*size);
+                *size = std::cmp::max_by_key(*size, size_of(log), |it| it.size_bytes);
             }
         }
         directories.retain(|directory| directory.error_code == 0);
@@ -295,7 +315,6 @@ mod tests {
     use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 
     use super::*;
-    use crate::admin::Replica;
 
     #[test]
     fn a_log_is_visible_only_if_its_own_partition_is_listed() {

@@ -81,7 +81,7 @@ fn check_risks(
     let topics = all_topics(admin)?;
     check_visibility(&topics, &locations, nodes)?;
     let resting = nodes | &marks.maintenance;
-    let risks = find_risks(admin, quorum, &topics, &resting)?;
+    let risks = find_risks(admin, quorum, &topics, &resting, &marks.retired)?;
     let risks =
         String::from_iter(risks.iter().map(|it| format!("Without {}, {it}.\n", names(&resting))));
     let others = names(&(&resting - nodes));
@@ -126,9 +126,12 @@ fn find_risks(
     quorum: &QuorumReport,
     topics: &Topics,
     resting: &BTreeSet<i32>,
+    retired: &BTreeSet<i32>,
 ) -> ToolResult<Vec<String>> {
     let mut risks = Vec::new();
-    if 2 * quorum.live_voter_ids().difference(resting).count() <= quorum.voter_ids().len() {
+    // A retired voter loses its vote as soon as its replicas have moved.
+    let (voters, live) = (&quorum.voter_ids() - retired, &quorum.live_voter_ids() - retired);
+    if 2 * live.difference(resting).count() <= voters.len() {
         risks.push("the quorum has no majority".to_owned());
     }
     let minimums = min_isrs(admin, &Vec::from_iter(topics.keys().map(|it| &**it)))?;

@@ -1,9 +1,10 @@
 //! The tools that change a cluster's shape, which Kafka does not have: `rebalance` in this file,
 //! `replication-factor`, `retire` and `maintenance`. None keeps any state, so each can be repeated.
 //!
-//! `layout.rs` reads the cluster, `plan.rs` asks the controller's planner, and `moves.rs` carries a plan out.
+//! `layout.rs` reads the cluster, `plan.rs` and `fit.rs` ask the controller's planner, and `moves.rs` carries a plan out.
 
 pub mod factor;
+mod fit;
 mod layout;
 pub mod maintenance;
 mod moves;
@@ -61,6 +62,11 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     plan.execute(admin, rate, out)?;
     plan.verify_moves(admin)?;
     plan.verify_new_partitions(admin, |_, ids| ids.iter().any(|id| drained.contains(id)))?;
+    let failed_count = plan.failed_replicas().count();
+    ensure(
+        failed_count == 0,
+        format!("{failed_count} replica(s) stay offline, because no other broker can take them."),
+    )?;
     writeln!(out, "The cluster is balanced.")
 }
 

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::AlterPartitionReassignmentsRequest;
 
+use super::fit::plan_to_fit;
 use super::layout::{Disks, Layout, all_topics, has_throttles, min_isrs};
-use super::plan::{self, DiskItem};
-use super::{POLL_PAUSE, count_down};
+use super::{POLL_PAUSE, count_down, plan};
 use crate::admin::{Admin, ElectionType, Reassignments, Replica, RequestTarget};
 use crate::columns::Columns;
 use crate::reassign::directories::Locations;
@@ -44,7 +44,7 @@ impl<'a> Plan<'a> {
         scope: PlanScope,
     ) -> ToolResult<Self> {
         let Layout { current, ongoing, .. } = layout;
-        let brokers =
+        let mut brokers =
             Vec::from_iter((&layout.live() | &layout.used()).difference(drained).map(|id| {
                 let disks = layout
                     .disks
@@ -66,23 +66,26 @@ impl<'a> Plan<'a> {
             let factor = new_factor(&name.topic).unwrap_or(ids.len());
             PlanPartition {
                 factor,
-                size_bytes: layout.sizes.get(name).copied().unwrap_or(0),
+                size_bytes: layout.size(name).kept_bytes(),
                 is_pinned: offline.contains(name),
                 offline: if is_concerned(name) { layout.failed_replicas(name) } else { Vec::new() },
                 ..plan::to_plan_partition(name, &layout.without_laggards(name, factor))
             }
         }));
-        let planned = plan::plan_completely(current, &brokers, &partitions, scope)
-            .map_err(|error| ToolError::Message(error.message))?;
+        let (planned, directories) = plan_to_fit(layout, &mut brokers, &partitions, scope)?;
         let mut changes = planned.clone();
         changes.retain(|partition, ids| current[partition] != *ids);
         let awaited =
             changes.keys().chain(ongoing.keys().filter(|it| is_concerned(it))).cloned().collect();
-        let mut directories = Directories::new();
-        for (&broker, disks) in layout.disks.iter().filter(|(_, it)| !it.paths.is_empty()) {
-            directories.extend(plan_directories(layout, &planned, broker, disks, scope)?);
-        }
         Ok(Self { layout, scope, planned, changes, awaited, offline, directories })
+    }
+
+    /// The replicas in failed directories that the plan cannot replace.
+    pub fn failed_replicas(&self) -> impl Iterator<Item = (&TopicPartition, BrokerId)> {
+        self.planned.iter().flat_map(|(partition, ids)| {
+            let failed = self.layout.failed_replicas(partition).into_iter();
+            failed.filter(|id| ids.contains(&id.0)).map(move |id| (partition, id))
+        })
     }
 
     /// Refuses what the controller would refuse, or could never complete.
@@ -133,11 +136,8 @@ impl<'a> Plan<'a> {
         for partition in &self.offline {
             writeln!(out, "{partition}: cannot be moved, because it has no leader")?;
         }
-        for (partition, ids) in &self.planned {
-            for id in self.layout.failed_replicas(partition).iter().filter(|id| ids.contains(&id.0))
-            {
-                writeln!(out, "{partition}: stays offline in a failed directory of broker {id}")?;
-            }
+        for (partition, id) in self.failed_replicas() {
+            writeln!(out, "{partition}: stays offline in a failed directory of broker {id}")?;
         }
         for partition in self.awaited.iter().filter(|it| !self.changes.contains_key(*it)) {
             writeln!(
@@ -330,52 +330,4 @@ pub fn elect_preferred<'a>(
         }
     }
     Ok(failures)
-}
-
-/// The directories for those of a broker's replicas that are not in the right one.
-fn plan_directories(
-    layout: &Layout,
-    planned: &Assignment,
-    broker: i32,
-    disks: &Disks,
-    scope: PlanScope,
-) -> ToolResult<Directories> {
-    let Locations { current, future } = &layout.locations;
-    let is_new = |partition| !layout.current[partition].contains(&broker);
-    let own = planned.iter().filter(|(_, ids)| ids.contains(&broker));
-    let own = own.map(|(partition, _)| {
-        (Replica { broker, partition: partition.clone() }, is_new(partition))
-    });
-    let disk_of = |replica: &Replica| {
-        let path = future.get(replica).or(current.get(replica))?;
-        disks.paths.iter().position(|it| it == path)
-    };
-    // One that is in no listed directory is offline, or has yet to be created by an earlier move.
-    let own = Vec::from_iter(own.filter_map(|(replica, is_new)| {
-        let may_move = scope == PlanScope::Even && current.contains_key(&replica);
-        (is_new || may_move || disk_of(&replica).is_some()).then_some(replica)
-    }));
-    let items = Vec::from_iter(own.iter().map(|replica| DiskItem {
-        disk: disk_of(replica),
-        size_bytes: layout.sizes.get(&replica.partition).copied().unwrap_or(0),
-    }));
-    let mut directories = Directories::new();
-    for (replica, disk) in
-        own.into_iter().zip(plan::spread_over_disks(&items, &disks.spaces, scope))
-    {
-        let Some(path) = disk.map(|it| &disks.paths[it]) else {
-            let partition = replica.partition;
-            return Err(ToolError::message(format!(
-                "No directory of broker {broker} has room for {partition}."
-            )));
-        };
-        let is_placed = match current.get(&replica) {
-            Some(old) => old == path || scope != PlanScope::Even,
-            None => disks.paths.len() == 1,
-        };
-        if !is_placed {
-            directories.insert(replica, path.clone());
-        }
-    }
-    Ok(directories)
 }

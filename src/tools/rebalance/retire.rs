@@ -84,11 +84,12 @@ impl Retirement<'_> {
             out,
             "These nodes now get no replica, even if this command fails. Undo that with --cancel."
         )?;
-        plan.execute(&mut self.admin, self.rate, out)?;
-        let layout = self.move_the_rest(out)?;
+        let result = plan.execute(&mut self.admin, self.rate, out);
+        self.excuse_if_contested(result, &layout.marks)?;
+        let layout = self.move_the_rest(&layout.marks, out)?;
         self.check_brokers(&layout.live() & &self.nodes)?;
         check_visibility(&layout.topics, &layout.locations, &self.nodes)?;
-        self.remove_votes(out)?;
+        self.remove_votes(&layout, out)?;
         // A leader without a vote stays active for a moment, and cannot be unregistered then.
         count_down("Active controllers to be replaced", out, |_| {
             Ok(self.nodes.contains(&leader_id(&mut self.admin)?).into())
@@ -155,9 +156,20 @@ impl Retirement<'_> {
         Ok(())
     }
 
+    /// Another command's marks may spoil a plan, and may be gone again soon. The next round deals with both.
+    fn excuse_if_contested(&mut self, result: ToolResult, first_marks: &Marks) -> ToolResult {
+        let Err(error) = result else { return Ok(()) };
+        let others = |marks: &Marks| &(&marks.retired | &marks.maintenance) - &self.nodes;
+        if others(&Marks::fetch(&mut self.admin)?) == others(first_marks) {
+            Err(error)
+        } else {
+            Ok(())
+        }
+    }
+
     /// Returns a layout in which the nodes have no replica.
-    fn move_the_rest(&mut self, out: &mut Output) -> ToolResult<Layout> {
-        for _ in 0..ROUNDS_MAX {
+    fn move_the_rest(&mut self, first_marks: &Marks, out: &mut Output) -> ToolResult<Layout> {
+        for round in 1..=ROUNDS_MAX {
             std::thread::sleep(POLL_PAUSE);
             let layout = Layout::fetch(&mut self.admin, self.options)?;
             ensure(
@@ -167,7 +179,13 @@ impl Retirement<'_> {
             if layout.used().is_disjoint(&self.nodes) {
                 return Ok(layout);
             }
-            plan_moves(&self.nodes, &layout)?.execute(&mut self.admin, self.rate, out)?;
+            let plan = plan_moves(&self.nodes, &layout);
+            let result = plan.and_then(|it| it.execute(&mut self.admin, self.rate, out));
+            if round == ROUNDS_MAX {
+                result
+            } else {
+                self.excuse_if_contested(result, first_marks)
+            }?;
         }
         Err(ToolError::message(
             "Something keeps assigning replicas to these nodes. Run this again.",
@@ -175,8 +193,10 @@ impl Retirement<'_> {
     }
 
     /// The silent voters go first, so that each step leaves a majority.
-    fn remove_votes(&mut self, out: &mut Output) -> ToolResult {
+    fn remove_votes(&mut self, layout: &Layout, out: &mut Output) -> ToolResult {
         let quorum = QuorumReport::describe(&mut self.admin)?;
+        // A voter may have gone into maintenance while the replicas moved.
+        check_nodes(&self.nodes, layout, &quorum)?;
         let mut voters = Vec::from_iter(quorum.voters().filter(|(id, _)| self.nodes.contains(id)));
         voters.compact_sort_by_key(|(id, _)| quorum.live_voter_ids().contains(id));
         for (id, directory_id) in voters {

@@ -167,11 +167,11 @@ class Cluster:
             else:
                 refuses("disruption budget", self.evict, index, is_dry_run=True)
 
-    def block(self, index, port=9091):
-        """Keeps a pod from connecting to a port, by default the one at which it fetches from leaders. Its successor is free again."""
+    def block(self, index, port=9091, chain="OUTPUT"):
+        """Keeps a pod from using a port, by default from connecting to the one at which it fetches. Its successor is free again."""
         address = self.pods()[index]["status"]["podIP"]
         for network in Path("/run/netns").iterdir():
             # The pods of other tests come and go meanwhile.
             if f" {address}/" in subprocess.getoutput(f"nsenter --net={network} ip address"):
-                return run("nsenter", f"--net={network}", "iptables", "-A", "OUTPUT", "-p", "tcp", "--dport", str(port), "-j", "DROP")
+                return run("nsenter", f"--net={network}", "iptables", "-A", chain, "-p", "tcp", "--dport", str(port), "-j", "DROP")
         raise AssertionError(f"no pod has the address {address}")

@@ -143,6 +143,16 @@ def drain_waits_for_the_last_spare_replica(release):
         cluster.await_brokers(3)
 
 
+def isolated_pod_holds_back_a_drain(release):
+    cluster = installed(release, SHORT_LAG)
+    cluster.fill("--replica-assignment 0:1:2")
+    for chain in ("OUTPUT", "INPUT"):
+        cluster.block(2, "9091:9093", chain)
+    eventually(partial(cluster.expect_evictable, [2]))
+    cluster.evict(2)
+    cluster.expect_records(3)
+
+
 def lagging_pods_serve_clients_stop_a_rollout_and_can_be_evicted(release):
     cluster, replicas = installed(release, {**SHORT_LAG, "brokers": 4}), "--replica-assignment 1:2:0,1:2:3"
     cluster.fill(replicas)
@@ -326,7 +336,7 @@ with ThreadPoolExecutor(TESTS_AT_ONCE) as pool:
         lagging_pods_serve_clients_stop_a_rollout_and_can_be_evicted, old_dependency_keeps_its_name_and_gets_a_sibling,
         dependencies_start_with_the_secrets_of_their_release, applied_templates_shrink_only_after_the_hook,
         manifest_runs_and_holds_back_a_drain, one_node_checks_its_settings_and_can_always_be_evicted, tiered_records_come_from_the_bucket,
-        voters_are_spread_over_racks_and_pods_over_machines,
+        voters_are_spread_over_racks_and_pods_over_machines, isolated_pod_holds_back_a_drain,
     ):
         pool.submit(verdicts.check, test.__name__, in_namespace, test)
 verdicts.finish()
