@@ -1,2 +1,2 @@
 # The page assumes a running broker.
-read -r _ < <(ottla --ephemeral )
+read -r _ < <(ottla --ephemeral)
