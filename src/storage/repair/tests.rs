@@ -322,18 +322,30 @@ fn a_log_that_lacks_its_first_segment_and_was_never_flushed_is_damaged() {
 
 #[test]
 fn retention_just_before_a_kill_is_no_loss() {
-    for are_files_removed in [false, true] {
+    for (is_flushed, are_files_removed) in [(false, false), (false, true), (true, true)] {
         let mut replica = Replica::filled();
         let start = replica.log.segments()[2].base_offset;
         let deleted = replica.log.delete_segments_below(start).unwrap();
-        if are_files_removed {
+        if is_flushed {
             replica.log.flush().unwrap();
+        }
+        if are_files_removed {
             deleted.remove().unwrap();
         }
         let mut replica = replica.restart(|_| {}).restart(|_| {});
         replica.log.settle_lost_start(true, NOW);
         assert_eq!((replica.log.start_offset(), replica.scan()), (start, 0));
     }
+}
+
+#[test]
+fn a_loss_after_a_flushed_deletion_is_noticed() {
+    let mut replica = Replica::filled();
+    let second = replica.log.segments()[1].base_offset;
+    replica.log.delete_segments_below(second).unwrap().remove().unwrap();
+    replica.log.flush().unwrap();
+    let replica = replica.restart(|disk| remove_segments(disk, &[second]));
+    assert_eq!(replica.log.lost_start(), Some(second));
 }
 
 #[test]

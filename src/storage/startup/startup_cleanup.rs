@@ -9,8 +9,8 @@ use std::path::Path;
 
 use crate::error::{DiskError, IoContext};
 use crate::formats::file_names::{
-    CLEANED_SUFFIX, DELETED_SUFFIX, EPOCH_CHECKPOINT, FileKind, SWAP_SUFFIX, TMP_SUFFIX,
-    parse_segment_file, segment_file_name,
+    CLEANED_SUFFIX, DELETED_SUFFIX, DELETION_MARK, EPOCH_CHECKPOINT, FileKind, SWAP_SUFFIX,
+    TMP_SUFFIX, parse_segment_file, segment_file_name,
 };
 use crate::optional_files::remove_if_exists;
 use crate::writing::set_aside::SetAsideSegment;
@@ -28,6 +28,7 @@ pub(crate) struct PartitionDirListing {
     /// The offsets of the producer snapshots.
     pub snapshots: BTreeSet<Offset>,
     pub has_epoch_checkpoint: bool,
+    pub has_deletion_mark: bool,
     pub set_aside: BTreeSet<SetAsideSegment>,
     /// The lowest base offset of an index without a data file.
     pub first_orphan: Option<Offset>,
@@ -66,7 +67,8 @@ pub(crate) fn clean_up_and_list(
     let deleted = listed.iter().filter(|entry| entry.name.ends_with(DELETED_SUFFIX));
     let deleted: Vec<Offset> =
         deleted.filter_map(|it| it.name.split('.').next()?.parse().ok()).collect();
-    let first_deleted = deleted.iter().copied().min();
+    let has_deletion_mark = listed.iter().any(|entry| entry.name == DELETION_MARK);
+    let first_deleted = if has_deletion_mark { Some(0) } else { deleted.iter().copied().min() };
     let mut names = remove_obsolete_files(files, dir, listed, written_by_kafka)?;
     if names.iter().any(|name| name.ends_with(SWAP_SUFFIX)) {
         finish_swaps(files, dir, &mut names)?;
@@ -77,6 +79,7 @@ pub(crate) fn clean_up_and_list(
     let set_aside = names.iter().filter_map(|name| SetAsideSegment::parse(name)).collect();
     let mut listing = PartitionDirListing {
         has_epoch_checkpoint,
+        has_deletion_mark,
         set_aside,
         first_deleted,
         ..Default::default()

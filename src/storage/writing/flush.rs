@@ -219,6 +219,7 @@ impl Log {
         self.durability.note_synced_records(plan.until.min(self.end_offset));
         self.durability.note_synced_segments(plan.synced_until.min(self.active.base_offset()));
         self.durability.note_synced_snapshots(&plan.snapshots);
+        self.remove_needless_deletion_mark();
     }
 
     /// Records that `plan` failed, so that the next plan repeats all of its work.

@@ -97,8 +97,7 @@ impl Log {
     /// Whether a flush has noted the log's start in its epochs. Until then, the startup of an ordinary
     /// log would miss the evicted segments.
     pub fn has_flushed_start(&self) -> bool {
-        let Some(epochs) = &self.checkpointed_epochs else { return false };
-        epochs.noted_start(self.start_offset).is_none_or(|it| it >= self.start_offset)
+        self.has_flushed_epochs_from(self.start_offset)
     }
 
     /// Makes a tiered log without evicted records an ordinary one, after [`Log::has_flushed_start`].

@@ -76,10 +76,12 @@ impl LogLoader {
         let Some(first) = listing.segments.first() else {
             let mut log = self.create_log()?;
             log.set_aside = set_aside;
+            log.has_deletion_mark = listing.has_deletion_mark;
             return Ok(log);
         };
         let mut log = self.empty_log(first.base_offset);
         log.set_aside = set_aside;
+        log.has_deletion_mark = listing.has_deletion_mark;
         let epochs =
             if listing.has_epoch_checkpoint { read_epochs(&self.partition_dir)? } else { None };
         let has_epochs = epochs.as_ref().is_some_and(|it| self.are_complete(it, first.base_offset));
@@ -104,10 +106,11 @@ impl LogLoader {
         if self.dir.has_snapshots && log.end_offset > 0 {
             log.active.file.unshare()?;
         }
-        // The files that showed the deletion are gone, so the epochs must show it to the next startup.
+        // Once the epochs show the deletion, the next startup can tell a later loss from it.
         if was_deleting && self.is_never_compacted() && !self.had_clean_shutdown {
             log.flush().or_else(|error| if error.is_transient() { Ok(()) } else { Err(error) })?;
         }
+        log.remove_needless_deletion_mark();
         log.active.write_full_index_chunks(&self.dir.files);
         // A node loads thousands of logs at once, and few of them are used right away.
         log.active.file.close();
@@ -214,6 +217,7 @@ impl LogLoader {
             producers: ProducerTable::new(base_offset),
             epochs: LeaderEpochs::default(),
             checkpointed_epochs: Some(LeaderEpochs::default()),
+            has_deletion_mark: false,
             start_offset: base_offset,
             end_offset: base_offset,
             durability: Durability::new(base_offset, self.had_clean_shutdown),

@@ -2,6 +2,7 @@
 //! `preallocation`, and `copy` appends another log's batches, for `mirror` too. `flush` makes them
 //! durable, and `durability` knows what is left to sync.
 //! `cut` is the way to take records from a log's end. `truncation` does that and deletes at the start,
+//! which `deletion_mark` tells the next startup.
 //! `set_aside` keeps what is cut, and `cut_reader` reads it again. `state` stores
 //! what the segments do not show. `history` evicts segments that the bucket has, and `local_base` lets a
 //! new replica begin after them.
@@ -15,6 +16,7 @@
 pub(crate) mod copy;
 pub(crate) mod cut;
 mod cut_reader;
+mod deletion_mark;
 mod durability;
 mod findings;
 pub(crate) mod flush;

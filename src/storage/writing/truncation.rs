@@ -138,6 +138,7 @@ impl Log {
         reached!("deletion of segments");
         self.sync_snapshots(count)?;
         let first = self.sealed.get(count).map_or(self.active.base_offset(), |it| it.base_offset());
+        self.write_deletion_mark(first)?;
         self.raise_start_offset(first);
         self.store_history()?;
         self.remove_first_segments(count)
