@@ -49,7 +49,20 @@ impl<'a> LogSurvey<'a> {
     pub fn safe_leader(&self) -> Option<BrokerId> {
         let has_whole_member = self.first_whole().is_some_and(|(id, _)| self.is_last_member(id));
         let is_safe = has_whole_member && !self.has_pending() && self.missing().is_empty();
-        self.best().filter(|_| is_safe)
+        self.best().filter(|_| is_safe).or_else(|| self.sole_original())
+    }
+
+    /// The sole replica from before a reassignment, if none of the new ones has a record. It leads
+    /// as it would have without them, unless its log may stand in for one on a missing volume.
+    fn sole_original(&self) -> Option<BrokerId> {
+        let PartitionRegistration { replicas, adding_replicas, .. } = self.partition;
+        let is_blank = |log: &LogReport| log.high_watermark == 0 && log.highest_epoch.0 < 0;
+        let blank_count = self
+            .reports()
+            .filter(|(id, log)| adding_replicas.contains(id) && is_blank(log) && !log.is_damaged)
+            .count();
+        let (id, log) = self.reports().find(|(id, _)| !adding_replicas.contains(id))?;
+        (blank_count + 1 == replicas.len() && !is_blank(log)).then_some(id)
     }
 
     /// Whether every replica has reported an undamaged log, which has all that it ever flushed. The

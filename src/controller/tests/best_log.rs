@@ -278,6 +278,25 @@ fn a_replica_that_was_behind_does_not_replace_one_whose_directory_may_return() {
 }
 
 #[test]
+fn a_damaged_sole_replica_still_leads_while_those_that_are_being_added_have_nothing() {
+    let (blank, filled) = (&[][..], &[(0, 10)][..]);
+    for (own, added, expected) in
+        [(filled, blank, Some(1)), (filled, &[(0, 5)], None), (blank, blank, None)]
+    {
+        let mut fixture = fixture("1");
+        fixture.reassign(Some(&[1]));
+        fixture.reassign(Some(&[1, 2]));
+        fixture.register_again(1);
+        fixture.report_damage(1);
+        fixture.report(1, LogReport { is_damaged: true, ..fixture.log(own) });
+        fixture.keep_alive(&[1]);
+        assert_eq!(fixture.leader(), None);
+        fixture.report(2, fixture.log(added));
+        assert_eq!(fixture.leader(), expected);
+    }
+}
+
+#[test]
 fn a_broker_that_was_gone_earlier_is_awaited_only_if_committed_records_are_missing() {
     for (high_watermark, expected) in [(100, Some(1)), (101, None)] {
         let mut fixture = fixture("1");
