@@ -1,5 +1,5 @@
-//! Taking the end off a partition, because a mirror's source lacks it (D47). Those records may be on no disk
-//! anymore, so they are first copied to `cut/`, where they stay until the operator removes them.
+//! Taking the end off a partition, because a mirror's source (D47) or a later leader lacks it. Those records
+//! may be on no disk anymore, so they are first copied to `cut/`, where they stay until the operator removes them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -112,6 +112,7 @@ impl Job<'_> {
         self.replace_backup_of_cut_mirror(&mut change).await?;
         self.follow_bucket_of_cut_mirror(change.landed()).await?;
         self.undo_missed_cut(&mut change).await?;
+        self.cut_outlived_uploads(&mut change).await?;
         self.check_agreement(change.landed()).await?;
         self.adopt(change.landed()).await?;
         if let Urgency::Shutdown(_) = self.urgency {

@@ -19,7 +19,7 @@ use ottla_base::reached;
 use ottla_config::BucketMode;
 use ottla_metadata::is_internal_topic;
 use ottla_protocol::batch::batches;
-use ottla_remote::{Chunk, Manifest, ManifestChange, RemoteError, Transaction, retry};
+use ottla_remote::{Chunk, Compaction, Manifest, ManifestChange, RemoteError, Transaction, retry};
 use ottla_storage::{Completeness, History, Log, LogCopy, Reliance, Sequel};
 
 /// Up to where `log` is known to have the same records as the bucket.
@@ -177,6 +177,39 @@ impl Job<'_> {
         change.doubt_open_txns();
         change.swap().await?;
         self.catch_up(change.landed(), hole).await
+    }
+
+    /// Sets aside the uploads of an earlier leader that this log has outlived, so that its own can follow.
+    /// A compacted backup stays, because its earlier chunks may rely on those records.
+    pub(super) async fn cut_outlived_uploads(
+        &self,
+        change: &mut ManifestChange<'_>,
+    ) -> Result<(), TierError> {
+        let Self { storage, log, .. } = self;
+        let manifest = change.landed().clone();
+        if !matches!(log.mode(), BucketMode::Backup | BucketMode::Tiered)
+            || manifest.is_empty()
+            || manifest.compaction != Compaction::default()
+            || log.partition.is_closed()
+            || !storage.metadata.image().uploads_mirrors()
+        {
+            return Ok(());
+        }
+        let comparison = storage.with_log(log, move |log, _| {
+            let offset = has_outlived(log, &manifest).then(|| common_end(log, &manifest));
+            Ok(offset.filter(|it| !log.has_evicted_records() || *it >= log.local_start_offset()))
+        });
+        let Some(offset) = comparison.await? else { return Ok(()) };
+        let (from, path) = (change.landed().end_offset, change.cut_path());
+        let _memory = storage.upload_memory.acquire_many(storage.chunk_bytes as u32).await;
+        change.cut(offset).await?;
+        change.swap().await?;
+        reached!("cut of outlived uploads");
+        tracing::warn!(
+            partition = %log.partition.name(), from, to = offset, path,
+            "records that the log has lost while it was not uploaded are set aside in the bucket"
+        );
+        Ok(())
     }
 
     /// Returns from where the log is to be filled from its backup. That replaces all later records, so
