@@ -102,9 +102,6 @@ impl SimCluster {
     /// Something else takes the last byte of the disk. Clients that are made afterwards expect that.
     pub fn fill_disk(&mut self, node: NodeId) {
         self.disk(node).set_full(true);
-        for partition in self.observer().records.iter_mut() {
-            partition.replicas.entry(node).and_modify(|it| it.has_had_full_disk = true);
-        }
         self.expects_storage_errors = true;
         self.excuse_exit(node);
     }
@@ -190,9 +187,6 @@ impl SimCluster {
         let after = self.inventory(node);
         for partition in self.observer().records.iter_mut() {
             let Some(before) = before.get(&partition.name) else { continue };
-            if let Some(replica) = partition.replicas.get_mut(&node) {
-                replica.was_hit = true;
-            }
             // The state is overwritten in place, and a log whose state is torn is fetched anew.
             if cause == Cause::PowerLoss
                 && after.get(&partition.name).is_some_and(|it| it.has_corrupt_state)

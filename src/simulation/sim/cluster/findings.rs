@@ -10,15 +10,7 @@ use regex::Regex;
 
 /// The faults that await their mend: a name, and a pattern for the first line of the failure. The
 /// search counts and prints them. Keep each pattern so narrow that no other fault fits it.
-#[rustfmt::skip]
-pub const KNOWN_FAULTS: &[(&str, &str)] = &[
-    ("uploads stop at records that were lost while tiering was off",
-     r"^the (uploads of broker \d do not catch up|bucket keeps lost records), after tiering was turned off before a damaged replica"),
-    ("a crash after a deletion on a full disk looks like a loss",
-     r"^broker \d takes segments that it has deleted on a full disk for lost$"),
-    ("a reassignment during a refill needs an unclean election",
-     r"^the log names no command, and a sole replica was reassigned before it had read its backup$"),
-];
+pub const KNOWN_FAULTS: &[(&str, &str)] = &[];
 
 #[derive(Default)]
 pub struct Findings {

@@ -208,12 +208,7 @@ impl PartitionModel {
         let leader = self.leader().and_then(|node| self.replicas.get(&node)?.snapshot());
         let leader =
             leader.filter(|it| it.is_leader && it.leader_epoch == registration.leader_epoch);
-        let Some(leader) = leader else {
-            return Some(match self.is_refill_overtaken() {
-                true => "a sole replica was reassigned before it had read its backup",
-                false => "a partition has no leader",
-            });
-        };
+        let Some(leader) = leader else { return Some("a partition has no leader") };
         if registration.isr.len() < registration.replicas.len() {
             return Some("a replica is out of sync");
         }
@@ -223,16 +218,10 @@ impl PartitionModel {
         (leader.high_watermark < self.history.end()).then_some("a high watermark lags")
     }
 
-    fn is_refill_overtaken(&self) -> bool {
-        let PartitionRegistration { replicas, adding_replicas, leader, .. } = &*self.registration;
-        let own = Vec::from_iter(replicas.iter().filter(|id| !adding_replicas.contains(id)));
-        let [sole] = own[..] else { return false };
-        // A torn write also makes it read its backup, although it has lost nothing that was committed.
-        let is_excused =
-            |it: &&ReplicaModel| it.was_hit || it.damage.is_some() || self.history.end() == 0;
-        let snapshot = self.replicas.get(&sole.0).filter(is_excused).and_then(|it| it.snapshot());
-        let has_given_way = leader.is_none() && snapshot.is_some_and(|it| it.is_damaged);
-        has_given_way && replicas.len() > 1 && self.is_in_bucket()
+    /// Whether a sole replica that is being reassigned has no record. A controller cannot tell that from a missing volume.
+    pub fn is_blank_and_moving(&self) -> bool {
+        let PartitionRegistration { replicas, adding_replicas, .. } = &*self.registration;
+        self.history.end() == 0 && replicas.len() > 1 && replicas.len() == adding_replicas.len() + 1
     }
 
     pub(super) fn end_granted_loss(&mut self) {

@@ -33,8 +33,6 @@ pub struct ReplicaModel {
     /// A restart must not raise this.
     pub last_high_watermark: Option<Offset>,
     pub damage: Option<Damage>,
-    /// A fault has hit its disk, even if that took nothing that was committed.
-    pub was_hit: bool,
     /// Damage below the log's start, which no read meets. A recovery does, until its segment is deleted.
     buried_damage: Option<Damage>,
     /// The batches that damage has taken from its files. It may yet commit them.
@@ -45,7 +43,6 @@ pub struct ReplicaModel {
     pub(super) has_lagged: bool,
     /// A reassignment has taken the replica away, so its log may begin anew.
     pub(super) was_unassigned: bool,
-    pub has_had_full_disk: bool,
 }
 
 #[derive(Clone)]
@@ -222,10 +219,9 @@ impl PartitionModel {
         let lacks_start = log.damaged_from().is_some_and(|from| from < log.end_offset());
         let has_deleted = first.base_offset > 0 && !self.is_in_hole(first.base_offset - 1);
         let is_marked = lacks_start && is_sole && is_whole && has_deleted;
-        let disk = if replica.has_had_full_disk { "full" } else { "sound" };
         assert!(
             !has_stand_in && !is_marked,
-            "broker {node} takes segments that it has deleted on a {disk} disk for lost\n{self}"
+            "broker {node} takes segments that it has deleted for lost\n{self}"
         );
     }
 

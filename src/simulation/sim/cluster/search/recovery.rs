@@ -147,7 +147,10 @@ impl Run<'_> {
             offline.map(|(topic, index, _)| PartitionKey { topic_id: topic.id.0, index }),
         );
         keys.retain(|key| {
-            observer.has_lost_metadata() || observer.records[*key].permitted_loss().is_some()
+            let partition = &observer.records[*key];
+            observer.has_lost_metadata()
+                || partition.permitted_loss().is_some()
+                || (partition.is_blank_and_moving() && partition.is_in_bucket())
         });
         if !keys.is_empty()
             && (is_advised("leader-election") || is_advised("until an unclean election"))

@@ -134,12 +134,8 @@ fn find_backlog(cluster: &SimCluster, key: PartitionKey) -> Option<String> {
             return None;
         };
         let partition = &cluster.observer().records[key];
-        let cause = match partition.may_leave_bucket && partition.has_lost_uploads() {
-            true => ", after tiering was turned off before a damaged replica had read its bucket",
-            false => "",
-        };
         let log = replica.peek_log(|log| describe_segments(log, &manifest))?;
-        Some(format!("the {task} of broker {node} do not catch up{cause}\n{partition}\n{log}"))
+        Some(format!("the {task} of broker {node} do not catch up\n{partition}\n{log}"))
     })
 }
 

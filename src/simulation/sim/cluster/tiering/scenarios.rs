@@ -306,3 +306,41 @@ fn an_unclean_leader_waits_for_the_store_and_then_has_the_records_of_the_bucket(
         verify(cluster).await;
     });
 }
+
+#[test]
+fn uploads_go_on_after_a_damaged_replica_has_led_while_tiering_was_off() {
+    run(single(), &[(SWITCH, "true")], async |cluster| {
+        write(cluster, 20).await;
+        verify(cluster).await;
+        set_outage(cluster, true);
+        cluster.observer().records.iter_mut().for_each(|it| it.excuse_leaving_bucket());
+        set_tiering(&mut cluster.insisting_client(), TOPIC, "false").await;
+        cluster.stop(&[1]).await;
+        for path in &cluster.segments(1, "t-0")[1..] {
+            cluster.remove_file(1, path);
+        }
+        cluster.start_complete().await;
+        write(cluster, 1).await;
+        set_tiering(&mut cluster.insisting_client(), TOPIC, "true").await;
+        set_outage(cluster, false);
+        verify(cluster).await;
+        assert!(cluster.warnings.of(1).iter().any(|it| it.contains("set aside in the bucket")));
+    });
+}
+
+#[test]
+fn a_sole_replica_that_is_reassigned_before_its_refill_needs_no_operator() {
+    run(Topology::new(&[4], &[1, 2]), &[(SWITCH, "true")], async |cluster| {
+        write(cluster, 20).await;
+        verify(cluster).await;
+        let (old, heir) = (cluster.leader(), 3 - cluster.leader());
+        cluster.stop(&[old]).await;
+        let last = cluster.segments(old, "t-0").pop().expect("a segment");
+        cluster.remove_file(old, &last);
+        let mut client = cluster.insisting_client();
+        operator::reassign(&mut client, topic_name(TOPIC), 0, Some(vec![heir.into()])).await;
+        cluster.start_complete().await;
+        assert_eq!(cluster.leader(), heir);
+        verify(cluster).await;
+    });
+}
