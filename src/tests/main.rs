@@ -2,6 +2,7 @@
 #![expect(clippy::disallowed_methods, reason = "a user of the binary has no `env` module")]
 
 mod build_name;
+mod command_docs;
 mod common;
 mod crash;
 // It reads /proc.
