@@ -1,5 +1,8 @@
 //! What the console needs of a broker: requests in a user's name, and the queries of other brokers
-//! (OttlaConsole, D39).
+//! (OttlaConsole).
+//!
+//! Brokers exchange only typed queries, because raw requests would let CLUSTER_ACTION call any API
+//! as any user.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;

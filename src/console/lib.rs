@@ -1,4 +1,4 @@
-//! The console: pages of HTML that show what a broker sees (docs/reference/console.md, D39).
+//! The console: pages of HTML that show what a broker sees (docs/reference/console.md).
 //!
 //! A page is a blocking function of a [`visit::Visit`], and runs on its node's blocking pool. Each has a
 //! path of one segment and all its state in the query, so every link is relative.
@@ -22,6 +22,12 @@
 //! - Nothing runs, and nothing is kept, before the first visit.
 //!
 //! HTTP and logins do not belong here.
+//!
+//! Lists read the broker's state directly, because requests for 10 000 groups would be too slow.
+//! Each list must therefore repeat its API's authorization rule, which a test with a restricted
+//! user checks.
+//!
+//! The broker renders HTML, so that the build needs no Node and JavaScript rounds no numbers.
 
 mod access;
 mod audit;

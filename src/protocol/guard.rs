@@ -8,7 +8,8 @@
 //!
 //! - A tagged field must have exactly its declared size.
 //! - A varint must fit its type.
-//! - In messages that kafka-protocol decodes, only -1 means null (decision D5).
+//! - In messages that kafka-protocol decodes, only -1 means null. Kafka reads any negative length
+//!   as null, but the crate would misread what follows, and no client sends one.
 
 use super::api::ApiKey;
 use super::codec::{ARRAY_ELEMENTS_MAX, STRING_BYTES_MAX, TAGGED_FIELDS_MAX};

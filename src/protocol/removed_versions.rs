@@ -1,4 +1,4 @@
-//! The API versions that Kafka 4 has removed (KIP-896) and that carry no records (D44).
+//! The API versions that Kafka 4 has removed (KIP-896) and that carry no records.
 //!
 //! Such a request is rewritten in the oldest version that is left, and its response the other way.
 //! None of these versions is flexible. The schema table says since when each field exists, so only

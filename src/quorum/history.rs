@@ -1,4 +1,4 @@
-//! What a member does whose log conflicts with the quorum's (decision D30).
+//! What a member does whose log conflicts with the quorum's.
 //!
 //! A member is *verified* once it has led, or a leader has matched all that it knows to be
 //! committed. Until then, and whenever it hears no leader, it asks the others about their logs.
@@ -6,6 +6,9 @@
 //! - If the working quorum has another history of the same cluster, after a restore from backups or
 //!   a recovery, the member sets its log aside and becomes a new member with an empty one.
 //! - If the other voters belong to another founding, it stops and changes nothing.
+//!
+//! Raft assumes that disks never go back in time, so the vote of a restored member cannot be
+//! trusted.
 
 use std::collections::BTreeSet;
 use std::io;

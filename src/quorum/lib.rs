@@ -34,7 +34,8 @@
 //!   another, and what its member does then. `recovery.rs` begins one after the loss of a majority.
 //! - `config.rs`, `timeouts.rs`, `describe.rs`: what the node tells the quorum, and what it can ask.
 //! - `message.rs`, `codec.rs`: the messages between members, and their format.
-//! - `wal.rs`, `frame.rs`: loading and recovery of the WAL, and its file format (decision D3).
+//! - `wal.rs`, `frame.rs`: loading and recovery of the WAL, and its file format. The records are
+//!   Kafka's, but the framing and the directory are not, so that Kafka cannot take it for its own.
 //! - `checkpoint.rs`: the file format of snapshots, which is Kafka's.
 //! - `stored_log.rs`: reading the log of a stopped member, for tools.
 //! - `batches.rs`: conversion between journal records and Kafka record batches.

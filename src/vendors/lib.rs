@@ -6,6 +6,10 @@
 //!
 //! Nothing that a broker needs outside the image belongs here. The variables of Kafka's images
 //! become settings in `config`. Redpanda's command lines are tested whole, in `cli/redpanda_tests.rs`.
+//!
+//! The image's start scripts only `exec` the binary, so this logic is tested as Rust and works on a
+//! read-only root. No Cargo feature removes it, because builds with `--no-default-features` have
+//! always included it.
 
 pub mod image;
 pub mod redpanda;

@@ -1,5 +1,8 @@
-//! Makes many files durable together (D56): with one sync of their volume where that is safe and
+//! Makes many files durable together: with one sync of their volume where that is safe and
 //! cheaper, and otherwise with concurrent syncs on threads that last.
+//!
+//! A sync of the volume takes two flushes of the device, where separate syncs take one for every
+//! other file. A journal of Ottla's own would instead write each record twice.
 
 use std::io;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Errors that a test injects (D33). They take the path of a denial, which already keeps an item
+//! Errors that a test injects. They take the path of a denial, which already keeps an item
 //! from the handler and gives it an error in the form that its API has.
 
 use std::collections::HashMap;

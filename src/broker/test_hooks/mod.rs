@@ -1,4 +1,4 @@
-//! What a test can put in the way of clients' requests, under `--test` (D33).
+//! What a test can put in the way of clients' requests, under `--test`.
 //!
 //! - `serving.rs`: the path of a request. `observed.rs` follows it until its entry is written.
 //! - `params.rs`: the public types. `selection.rs` checks and tries their `match`, on the topics,
@@ -10,6 +10,9 @@
 //!   clients what such a call has taken from them, as far back as `recent_ids.rs` keeps it.
 //!
 //! Invariant: the requests of other nodes meet no rule, have no entry, and may have any version.
+//!
+//! Handlers know nothing of faults or of the journal, which reads messages by their schemas. A new
+//! API therefore needs no extra code.
 
 mod aborted_txns;
 mod emptied_groups;

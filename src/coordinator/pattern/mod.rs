@@ -7,6 +7,8 @@
 //!
 //! `translation.rs` translates a whole pattern, `class.rs` its character classes, and `cursor.rs`
 //! reads characters and escapes.
+//!
+//! The compiled size is limited, because a pattern as short as `(a{1000}){1000}` takes over 10 MB.
 
 mod class;
 mod cursor;

@@ -1,4 +1,6 @@
-//! Serves the API versions that Kafka 4 has removed. The service sees only supported ones (D44).
+//! Serves the API versions that Kafka 4 has removed. The service sees only supported ones.
+//!
+//! Requests are rewritten here because kafka-protocol has no codecs for removed versions.
 
 use bytes::Bytes;
 

@@ -1,4 +1,7 @@
 //! `advance`: runs each sweep once, as if time had passed. No clock moves (D34).
+//!
+//! Offsets expire before members, because KIP-848 clients fail if their group vanishes. Compaction
+//! ignores the dirty ratio, so that earlier passes do not affect the result.
 
 use std::collections::BTreeSet;
 use std::future::ready;

@@ -6,6 +6,11 @@
 //! `metrics` has what the console tools measure on them.
 //! `aws/` logs in to Amazon MSK with IAM. `registry/` is the client of a schema registry.
 //! Kafka's requests, routing and retries belong in `admin`.
+//!
+//! The tools have their own client, because librdkafka's admin API lacks transactions, log
+//! directories, features and the quorum. It would also need a second cryptography library:
+//! openssl-sys 0.9.119 needs aws-lc-sys 0.47 with libssl, whose build takes CMake, a C++ compiler
+//! and libclang, while rustls uses 0.48.
 
 mod aws;
 mod keys;

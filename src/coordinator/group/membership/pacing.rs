@@ -1,5 +1,9 @@
-//! When a member is to send its next heartbeat (D36). Each step of a rebalance waits for one, so
+//! When a member is to send its next heartbeat. Each step of a rebalance waits for one, so
 //! members return soon while their group is changing, and less and less often afterwards.
+//!
+//! Only clients that are known not to use the interval as a timeout get a shorter one, which
+//! excludes librdkafka and Streams. It costs about 20 more heartbeats per member and change.
+//! Members of a quiet group still take up to 5 s to learn of a change.
 
 use super::{GroupDraft, GroupKind};
 use crate::group::decider::GroupDecider;

@@ -1,5 +1,5 @@
 //! Decides whether a peer's chain of certificates is trusted, by RFC 5280, section 6, with the
-//! verdicts of Java (D25).
+//! verdicts of Java.
 //!
 //! - This file has the trusted certificates, and searches the paths that lead to them.
 //! - `certificate.rs`: what one certificate must be on its own.
@@ -8,6 +8,16 @@
 //!
 //! Only a path whose signatures hold reaches the last three, so a stranger can cause no more work
 //! than parsing, the signatures of [`ATTEMPTS_MAX`] issuers, and two passes over the trust store.
+//!
+//! TLS uses rustls with AWS-LC, which rustls recommends and which also serves SASL. Chains are
+//! validated here because no library accepts the same ones as Java. rustls-webpki 0.103 rejects the
+//! version 1 and CA-marked leaf certificates that Kafka's instructions produce, critical policies,
+//! and several kinds of name constraints. AWS-LC's `X509_verify_cert` needs unsafe bindings, and
+//! parses untrusted input in C. pkix-path 0.3 builds no paths, and certval 0.2 is a release
+//! candidate.
+//!
+//! Revocation checks fail closed, because a missing or expired list says nothing about recent
+//! revocations.
 
 mod certificate;
 mod name_constraints;
