@@ -72,12 +72,11 @@ impl LogDirectories {
     }
 
     /// Of those, the one with the fewest logs.
-    pub(super) fn select_for_move(&self, planned: &[Vec<NewLog>]) -> Option<usize> {
+    pub(super) fn select_for_move(&self) -> Option<usize> {
         let dirs = self.opened().iter().enumerate();
         let dirs =
             dirs.filter(|(_, it)| it.takes_moves.load(Ordering::Relaxed) && !self.is_cordoned(it));
-        dirs.min_by_key(|(index, it)| it.log_count() + planned[*index].len())
-            .map(|(index, _)| index)
+        dirs.min_by_key(|(_, it)| it.log_count()).map(|(index, _)| index)
     }
 
     fn is_exhausted(self: &Arc<Self>, dir_index: usize) -> bool {
@@ -229,7 +228,9 @@ mod tests {
         let MetadataRecord::Partition(mut record) = partition_record(2, 0, 2, &[2]) else {
             unreachable!()
         };
+        node.apply([record.clone().into()]);
         (record.replicas, record.adding_replicas) = (vec![2, 1], vec![1]);
+        (record.directories, record.partition_epoch) = (Vec::new(), 1);
         node.apply([record.into()]);
     }
 

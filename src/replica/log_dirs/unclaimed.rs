@@ -140,8 +140,7 @@ impl UnclaimedLogs {
             {
                 let preferred =
                     self.preferred_dirs.get(&claim.name).copied().or(claim.assigned_index());
-                let for_move = || log_dirs.select_for_move(&planned).filter(|_| claim.is_adding);
-                let dir_index = log_dirs.select_for_new_log(preferred.or_else(for_move), &planned);
+                let dir_index = log_dirs.select_for_new_log(preferred, &planned);
                 planned[dir_index].push(claim.new_log());
             }
         }
@@ -195,7 +194,8 @@ impl UnclaimedLogs {
             }
             None => {
                 let preferred = self.preferred_dirs.remove(&claim.name).or(claim.assigned_index());
-                created.unwrap_or_else(|| claim.create_log(preferred))
+                let for_move = || log_dirs.select_for_move().filter(|_| claim.is_adding);
+                created.unwrap_or_else(|| claim.create_log(preferred.or_else(for_move)))
             }
         };
         let log = log.filter(|_| !log_dirs.is_offline(dir_index));
