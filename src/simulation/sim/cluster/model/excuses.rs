@@ -66,6 +66,10 @@ impl PartitionModel {
             damage.offsets.end = damage.offsets.end.max(earlier.offsets.end);
         }
         replica.held_end = replica.held_end.min(damage.refetch_from);
+        // Without any segment, a log no longer knows the producers of those that it has deleted.
+        if damage.offsets.start <= self.start_max && damage.offsets.end >= self.history.end() {
+            self.damaged_offsets.push(0..damage.offsets.start);
+        }
         replica.damage = Some(damage);
         if let Some(Loss { cause: Cause::FileDamage, from }) = self.loss_by_damage() {
             self.has_had_incomplete_leader = true;

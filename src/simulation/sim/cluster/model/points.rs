@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::bucket::{BucketCopy, ready};
 use super::partition::PartitionModel;
-use super::{PartitionKey, RecordModel};
+use super::{Batch, PartitionKey, RecordModel};
 use ottla_base::common::TopicId;
 use ottla_base::env::Random;
 use ottla_config::Moment;
@@ -18,11 +18,19 @@ impl BucketCopy {
         let describe = |it: &Self| {
             let manifest = &it.manifest;
             let txns = manifest.open_txns().iter().map(|it| (it.producer_id, it.first_offset));
-            let batches = Vec::from_iter(it.batches().map(|it| it.bytes.clone()));
-            (manifest.start_offset, manifest.last_epoch(), Vec::from_iter(txns), batches)
+            (
+                manifest.start_offset,
+                manifest.last_epoch(),
+                Vec::from_iter(txns),
+                it.batches().count(),
+            )
         };
+        // Each replica's cleaner puts its own delete horizon into a batch.
+        let are_alike =
+            |(a, b): (&Batch, &Batch)| a.bytes == b.bytes || (a.is_part_of(b) && b.is_part_of(a));
         self.manifest.end_offset == other.manifest.end_offset
-            && (describe(self) == describe(other)
+            && ((describe(self) == describe(other)
+                && self.batches().zip(other.batches()).all(are_alike))
                 || (self.manifest.is_empty() && other.manifest.is_empty()))
     }
 }

@@ -142,6 +142,7 @@ impl PartitionModel {
         if before.is_none() {
             self.learn_early_commits(seen);
         }
+        self.note_late_skip(seen);
         self.check_start(seen);
         self.check_end(seen, before.map_or(0, |it| it.start_offset));
         let has_new_isr = before.is_some_and(|it| it.partition_epoch != now.partition_epoch);
@@ -318,6 +319,19 @@ impl PartitionModel {
         let is_outrun = replica.held_end <= self.purged_below.max(self.backed_up_end());
         let may_have_gaps = self.is_compacted() || self.registration.mirror.is_some();
         (is_outrun && is_behind) || (follows_loss && (is_outrun || may_have_gaps))
+    }
+
+    /// A follower may skip to where its leader's segments began before a mirror was cut.
+    fn note_late_skip(&mut self, seen: &Sighting<'_>) {
+        let (end, committed_end) = (seen.snapshot.end_offset, self.history.end());
+        if !seen.snapshot.is_leader
+            && end > committed_end
+            && seen.log.local_start_offset() == end
+            && self.permitted_loss().is_some_and(|it| it.cause == Cause::SourceCut)
+            && self.discarded.values().any(|it| it.offsets().end == end)
+        {
+            self.replica_mut(seen.node).stale_from.get_or_insert(committed_end);
+        }
     }
 
     fn check_end(&mut self, seen: &Sighting<'_>, old_start: Offset) {
