@@ -1,4 +1,7 @@
 //! UpdateFeatures: upgrades or downgrades finalized feature levels. A request is atomic.
+//!
+//! `ottla.replication.version=1` keeps out releases without replication, which would acknowledge
+//! records that no follower has. An export to Kafka drops this feature and Ottla's other ones.
 
 use indexmap::IndexMap;
 

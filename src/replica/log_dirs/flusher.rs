@@ -3,6 +3,13 @@
 //! Each log directory has one flusher thread, which takes all queued partitions at once and
 //! flushes them together (group commit). The simulation has no threads and uses a task instead.
 //! Write-behind is the exception: it takes one log at a time, and other flushes go in between.
+//!
+//! Write-behind flushes a growing log in small steps. If whole segments are flushed when they roll,
+//! the disk's queue fills, and appends to any log wait behind it for the file system's metadata.
+//! `sync_file_range` does not prevent that, because it leaves the device's cache full. For one
+//! partition that is written at full speed, the price is up to a fifth more CPU and a third of the
+//! throughput. Larger steps, preallocation, dropping the flushed pages and an idle priority for the
+//! flusher do not lower it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};

@@ -2,6 +2,11 @@
 //! bring them back, and how far they may be deleted, uploaded, evicted and purged.
 //!
 //! Retention, eviction, the cleaner and the startup ask this, and know of no feature.
+//!
+//! Replicated logs purge without waiting for their backup, so that followers need not read the
+//! bucket. The backup is then replaced in one swap. Compaction covers flushed, sealed segments below
+//! the last stable offset. It does not run during a move, while reconciling, or for the first time
+//! while a repair is due.
 
 use std::fmt;
 

@@ -4,6 +4,9 @@
 //! The cleaner removes a record in favour of a later one, so a copy needs all that was relied on. It
 //! removes a tombstone or a marker once the records before it are gone, so an older copy of those
 //! cannot be continued from there. Followers, mirrors, moves and the bucket all ask this file.
+//!
+//! A log stores what its compaction has relied on, because no later look at its segments can tell.
+//! Manifests need no such mark, since an incomplete upload is not published.
 
 use ottla_base::common::{LeaderEpoch, Offset};
 
