@@ -350,6 +350,10 @@ impl LogClaim<'_> {
             && !has_source
             && (log.has_cut_torn_write() || log.is_incomplete() || self.is_dir_gone());
         let from = damaged_from.or(may_be_short.then(|| log.end_offset()))?;
+        // Only the epochs tell where lost first segments began. Those of a compacted copy begin at its
+        // first batch, which must not pass for a deletion.
+        let is_start_guessed = from < log.start_offset() && !self.policy.may_delete && !has_source;
+        let from = if is_start_guessed { 0 } else { from };
         tracing::warn!(partition = %self.name, from, "a sole replica may have lost records");
         (is_refilled || has_source).then_some(from)
     }

@@ -534,3 +534,16 @@ async fn the_chunks_that_a_tiered_log_has_outlived_do_not_win_either() {
     it.node.partition(0).await_bucket();
     assert_eq!(it.read(0).await, "abcvwxyz");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_compacted_log_that_loses_its_first_segment_keeps_a_start_below_its_first_batch() {
+    let it = setup("compact").start().await;
+    it.write("aabcdefghijk").await;
+    it.compact().await;
+    let epochs = Path::new("/data/t-0/leader-epoch-checkpoint");
+    let it = it.restart(|files| files.remove_file(epochs).unwrap()).await;
+    it.write("l").await;
+    let it = it.restart(lose_segment(0)).await;
+    assert_eq!(it.settle().await[0], 0);
+    assert!(it.read(0).await.ends_with("abcdefghijkl"));
+}
