@@ -157,7 +157,10 @@ impl PartitionModel {
         let batches =
             Vec::from_iter(copy.batches().filter(|it| it.offsets().end > offsets.start).cloned());
         // The bucket wins after a loss. It then has abort markers of its own, or an old leader's records.
-        let own = batches.iter().position(|it| !self.history.contains(it, self.is_compacted()));
+        // What it takes back after a missed cut may lie below the history's start.
+        let is_judged = |it: &Batch| !is_cut || it.offsets().end > self.start_max;
+        let is_own = |it: &Batch| is_judged(it) && !self.history.contains(it, self.is_compacted());
+        let own = batches.iter().position(is_own);
         // An upload of an earlier leader, or one that only adds to a backup, may land after the cut.
         let is_added = own.is_some_and(|it| batches[it].header.base_offset >= before.end_offset);
         let was_cut = self.losses.last().is_some_and(|it| it.cause == Cause::SourceCut);

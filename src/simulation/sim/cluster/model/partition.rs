@@ -218,10 +218,12 @@ impl PartitionModel {
         (leader.high_watermark < self.history.end()).then_some("a high watermark lags")
     }
 
-    /// Whether a sole replica that is being reassigned has no record. A controller cannot tell that from a missing volume.
-    pub fn is_blank_and_moving(&self) -> bool {
+    pub fn may_need_election(&self) -> bool {
         let PartitionRegistration { replicas, adding_replicas, .. } = &*self.registration;
-        self.history.end() == 0 && replicas.len() > 1 && replicas.len() == adding_replicas.len() + 1
+        let was_sole = replicas.len() > 1 && replicas.len() == adding_replicas.len() + 1;
+        // A controller cannot tell a log without records from one on a missing volume.
+        let is_blank = self.history.end() == 0 && self.is_in_bucket();
+        self.permitted_loss().is_some() || (was_sole && is_blank)
     }
 
     pub(super) fn end_granted_loss(&mut self) {

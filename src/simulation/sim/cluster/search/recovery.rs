@@ -147,10 +147,7 @@ impl Run<'_> {
             offline.map(|(topic, index, _)| PartitionKey { topic_id: topic.id.0, index }),
         );
         keys.retain(|key| {
-            let partition = &observer.records[*key];
-            observer.has_lost_metadata()
-                || partition.permitted_loss().is_some()
-                || (partition.is_blank_and_moving() && partition.is_in_bucket())
+            observer.has_lost_metadata() || observer.records[*key].may_need_election()
         });
         if !keys.is_empty()
             && (is_advised("leader-election") || is_advised("until an unclean election"))
