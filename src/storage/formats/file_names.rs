@@ -26,7 +26,8 @@ const STRAY_DIR_SUFFIX: &str = "-stray";
 pub(crate) const EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 pub(crate) const RECOVERY_MARK: &str = ".ottla_recovery_mark";
-pub(crate) const DELETION_MARK: &str = ".ottla_deletion_mark";
+/// An offset follows this.
+pub(crate) const DELETION_MARK_PREFIX: &str = ".ottla_deleted_below_";
 
 /// The kinds of files that are named after an offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -339,13 +339,19 @@ fn retention_just_before_a_kill_is_no_loss() {
 }
 
 #[test]
-fn a_loss_after_a_flushed_deletion_is_noticed() {
-    let mut replica = Replica::filled();
-    let second = replica.log.segments()[1].base_offset;
-    replica.log.delete_segments_below(second).unwrap().remove().unwrap();
-    replica.log.flush().unwrap();
-    let replica = replica.restart(|disk| remove_segments(disk, &[second]));
-    assert_eq!(replica.log.lost_start(), Some(second));
+fn a_loss_after_a_deletion_is_noticed() {
+    for is_flushed in [false, true] {
+        let mut replica = Replica::filled();
+        let [second, third] = [1, 2].map(|index| replica.log.segments()[index].base_offset);
+        for offset in [second, third] {
+            replica.log.delete_segments_below(offset).unwrap().remove().unwrap();
+        }
+        if is_flushed {
+            replica.log.flush().unwrap();
+        }
+        let replica = replica.restart(|disk| remove_segments(disk, &[third]));
+        assert_eq!(replica.log.lost_start(), Some(third));
+    }
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use crate::error::{DiskError, IoContext};
 use crate::formats::file_names::{
-    CLEANED_SUFFIX, DELETED_SUFFIX, DELETION_MARK, EPOCH_CHECKPOINT, FileKind, SWAP_SUFFIX,
+    CLEANED_SUFFIX, DELETED_SUFFIX, DELETION_MARK_PREFIX, EPOCH_CHECKPOINT, FileKind, SWAP_SUFFIX,
     TMP_SUFFIX, parse_segment_file, segment_file_name,
 };
 use crate::optional_files::remove_if_exists;
@@ -28,7 +28,8 @@ pub(crate) struct PartitionDirListing {
     /// The offsets of the producer snapshots.
     pub snapshots: BTreeSet<Offset>,
     pub has_epoch_checkpoint: bool,
-    pub has_deletion_mark: bool,
+    /// The broker has deleted the segments below this offset.
+    pub deletion_mark: Option<Offset>,
     pub set_aside: BTreeSet<SetAsideSegment>,
     /// The lowest base offset of an index without a data file.
     pub first_orphan: Option<Offset>,
@@ -67,8 +68,7 @@ pub(crate) fn clean_up_and_list(
     let deleted = listed.iter().filter(|entry| entry.name.ends_with(DELETED_SUFFIX));
     let deleted: Vec<Offset> =
         deleted.filter_map(|it| it.name.split('.').next()?.parse().ok()).collect();
-    let has_deletion_mark = listed.iter().any(|entry| entry.name == DELETION_MARK);
-    let first_deleted = if has_deletion_mark { Some(0) } else { deleted.iter().copied().min() };
+    let first_deleted = deleted.iter().copied().min();
     let mut names = remove_obsolete_files(files, dir, listed, written_by_kafka)?;
     if names.iter().any(|name| name.ends_with(SWAP_SUFFIX)) {
         finish_swaps(files, dir, &mut names)?;
@@ -79,7 +79,7 @@ pub(crate) fn clean_up_and_list(
     let set_aside = names.iter().filter_map(|name| SetAsideSegment::parse(name)).collect();
     let mut listing = PartitionDirListing {
         has_epoch_checkpoint,
-        has_deletion_mark,
+        deletion_mark: keep_last_deletion_mark(files, dir, &names)?,
         set_aside,
         first_deleted,
         ..Default::default()
@@ -115,6 +115,21 @@ pub(crate) fn clean_up_and_list(
         }
     }
     Ok(listing)
+}
+
+/// A write that has failed may have left a second mark.
+fn keep_last_deletion_mark(
+    files: &Files,
+    dir: &Path,
+    names: &[String],
+) -> Result<Option<Offset>, DiskError> {
+    let marks = names.iter().filter_map(|name| {
+        Some((name.strip_prefix(DELETION_MARK_PREFIX)?.parse::<Offset>().ok()?, name))
+    });
+    let mut marks = BTreeSet::from_iter(marks);
+    let last = marks.pop_last();
+    marks.iter().try_for_each(|(_, name)| remove_if_exists(files, &dir.join(name)))?;
+    Ok(last.map(|(offset, _)| offset))
 }
 
 /// Removes temporary and deleted files and incomplete swaps. Returns the names of the other files.

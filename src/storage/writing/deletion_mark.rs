@@ -1,11 +1,13 @@
-//! An empty file that tells a startup that the broker itself has deleted a log's first segments.
+//! An empty file whose name tells a startup how far the broker itself has deleted a log's first segments.
 //!
 //! Otherwise the leader epoch checkpoint tells that, but only after the next flush. A full disk can
 //! refuse that flush for as long as it likes, while the segments' files must go to make room.
 
+use std::path::PathBuf;
+
 use super::log::Log;
 use crate::error::{DiskError, IoContext};
-use crate::formats::file_names::DELETION_MARK;
+use crate::formats::file_names::DELETION_MARK_PREFIX;
 use crate::optional_files::remove_if_exists;
 use ottla_base::common::Offset;
 
@@ -14,25 +16,36 @@ impl Log {
     /// if there is no room even for that.
     pub(super) fn write_deletion_mark(&mut self, first: Offset) -> Result<(), DiskError> {
         let is_judged_by_epochs = self.history().is_none() && self.is_never_compacted();
-        if self.has_deletion_mark || !is_judged_by_epochs || self.has_flushed_epochs_from(first) {
+        if !is_judged_by_epochs || self.has_flushed_epochs_from(first) {
             return Ok(());
         }
-        let path = self.location.file_path(DELETION_MARK);
-        // A write that fails may still have created the file.
-        self.has_deletion_mark = true;
-        match self.dir.files.write(&path, &[]).context("write", &path) {
-            Err(error) if error.is_transient() => Ok(()),
-            result => result,
+        let (files, path) = (&self.dir.files, self.deletion_mark_path(first));
+        let result = match self.deletion_mark {
+            Some(earlier) if earlier == first => return Ok(()),
+            Some(earlier) => files.rename(&self.deletion_mark_path(earlier), &path),
+            None => files.write(&path, &[]),
+        };
+        match result.context("write", &path) {
+            Ok(()) => self.deletion_mark = Some(first),
+            Err(error) if error.is_transient() => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Call this while no flush is under way. A mark that stayed would hide a loss after a cut.
+    pub(super) fn remove_needless_deletion_mark(&mut self) {
+        let Some(offset) = self.deletion_mark else { return };
+        // After a failure, the next flush tries again.
+        if self.has_flushed_epochs_from(offset.min(self.first_base_offset()))
+            && remove_if_exists(&self.dir.files, &self.deletion_mark_path(offset)).is_ok()
+        {
+            self.deletion_mark = None;
         }
     }
 
-    /// Call this while no flush is under way. A mark that stayed would hide a real loss.
-    pub(super) fn remove_needless_deletion_mark(&mut self) {
-        if self.has_deletion_mark && self.has_flushed_epochs_from(self.first_base_offset()) {
-            let path = self.location.file_path(DELETION_MARK);
-            // The next flush tries again.
-            self.has_deletion_mark = remove_if_exists(&self.dir.files, &path).is_err();
-        }
+    fn deletion_mark_path(&self, offset: Offset) -> PathBuf {
+        self.location.file_path(&format!("{DELETION_MARK_PREFIX}{offset}"))
     }
 
     /// Whether the leader epoch checkpoint names no record below `offset`.

@@ -76,12 +76,12 @@ impl LogLoader {
         let Some(first) = listing.segments.first() else {
             let mut log = self.create_log()?;
             log.set_aside = set_aside;
-            log.has_deletion_mark = listing.has_deletion_mark;
+            log.deletion_mark = listing.deletion_mark;
             return Ok(log);
         };
         let mut log = self.empty_log(first.base_offset);
         log.set_aside = set_aside;
-        log.has_deletion_mark = listing.has_deletion_mark;
+        log.deletion_mark = listing.deletion_mark;
         let epochs =
             if listing.has_epoch_checkpoint { read_epochs(&self.partition_dir)? } else { None };
         let has_epochs = epochs.as_ref().is_some_and(|it| self.are_complete(it, first.base_offset));
@@ -93,7 +93,7 @@ impl LogLoader {
             recorded_start: self.find_recorded_start(&listing, &log.epochs),
             first_hole: listing.first_hole,
         };
-        let was_deleting = listing.was_deleting_start();
+        let was_deleting = listing.was_deleting_start() || listing.deletion_mark.is_some();
         if self.had_clean_shutdown {
             self.open_clean(&mut log, &listing, has_epochs)?;
         } else {
@@ -135,7 +135,7 @@ impl LogLoader {
         let first = listing.segments[0].base_offset;
         let is_deleting = !self.had_clean_shutdown && listing.was_deleting_start();
         let noted = if is_deleting { Some(first) } else { epochs.entries().first().map(|it| it.1) };
-        noted.unwrap_or(0).max(self.stored_start())
+        noted.max(listing.deletion_mark).unwrap_or(0).max(self.stored_start())
     }
 
     /// Where the log began, if its first segments are gone and the broker was not deleting them.
@@ -152,6 +152,7 @@ impl LogLoader {
         // Any other log may be from Kafka or an earlier release, whose epochs can lag.
         let noted = if self.is_never_compacted() { epochs.noted_start(first) } else { None };
         let start = noted.into_iter().chain(listing.first_orphan).min()?.max(self.start_offset);
+        let start = start.max(listing.deletion_mark.unwrap_or(0));
         let was_deleting = !self.had_clean_shutdown && listing.was_deleting_start();
         (start < first && !was_deleting && !self.written_by_kafka).then_some(start)
     }
@@ -217,7 +218,7 @@ impl LogLoader {
             producers: ProducerTable::new(base_offset),
             epochs: LeaderEpochs::default(),
             checkpointed_epochs: Some(LeaderEpochs::default()),
-            has_deletion_mark: false,
+            deletion_mark: None,
             start_offset: base_offset,
             end_offset: base_offset,
             durability: Durability::new(base_offset, self.had_clean_shutdown),

@@ -111,7 +111,7 @@ pub struct Log {
     pub(super) epochs: LeaderEpochs,
     /// The content of the leader epoch checkpoint. It is unknown after a replacement has failed.
     pub(super) checkpointed_epochs: Option<LeaderEpochs>,
-    pub(super) has_deletion_mark: bool,
+    pub(super) deletion_mark: Option<Offset>,
     pub(super) start_offset: Offset,
     pub(super) end_offset: Offset,
     pub(super) findings: StartupFindings,
