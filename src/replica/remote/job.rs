@@ -8,7 +8,7 @@ use crate::log_dirs::DeletedFiles;
 use crate::partition::{
     BucketDuty, FlushScope, Partition, TierStatus, UploadPressure, UploadReach, UploadTerms,
 };
-use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, RetryBackoff};
+use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, RetryBackoff, lock};
 use ottla_base::reached;
 use ottla_config::BucketMode;
 use ottla_metadata::{REMOTE_FEATURE, TXN_TOPIC};
@@ -119,6 +119,7 @@ impl Job<'_> {
             return self.finish_uploads(&mut change).await;
         }
         let result = self.update_bucket(&mut change).await;
+        lock(&log.progress).continued_version = Some(change.landed().version);
         // After a failure, the bucket still has what it had.
         self.release(change.landed().clone()).await?;
         result

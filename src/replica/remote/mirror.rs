@@ -17,7 +17,7 @@ use super::{RemoteStorage, TierError};
 use crate::Replicas;
 use crate::partition::{BucketDuty, TierStatus, Truncation};
 use crate::replication::PendingTruncation;
-use ottla_base::common::Offset;
+use ottla_base::common::{Offset, lock};
 use ottla_base::reached;
 use ottla_config::BucketMode;
 use ottla_protocol::batch::{batches, compute_crc};
@@ -198,7 +198,9 @@ impl Job<'_> {
     ) -> Result<(), TierError> {
         let (partition, manifest) = (&self.log.partition, change.landed().clone());
         let is_uploaded = matches!(self.log.mode(), BucketMode::Backup | BucketMode::Tiered);
-        if !is_uploaded || !self.may_have_been_cut(&manifest).await? {
+        // A cut ends the term. Within one, only the cleaner can take the backup's last batch from the log.
+        let is_known = lock(&self.log.progress).continued_version == Some(manifest.version);
+        if !is_uploaded || is_known || !self.may_have_been_cut(&manifest).await? {
             return Ok(());
         }
         let bucket_end = manifest.end_offset;

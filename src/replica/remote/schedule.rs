@@ -33,6 +33,8 @@ pub(super) struct Progress {
     pub last_upload: Option<Instant>,
     pub next_sweep: Instant,
     pub has_swept: bool,
+    /// The version of the manifest with which the last job of a leader has ended.
+    pub continued_version: Option<u64>,
     /// See [`ottla_remote::Sweep::expired_bytes`].
     pub expired_bytes: Option<u64>,
     /// The last sweep has found objects missing, and has not brought them back.
@@ -52,6 +54,7 @@ impl Progress {
             last_upload: None,
             next_sweep: now + SWEEP_INTERVAL,
             has_swept: false,
+            continued_version: None,
             has_lost_objects: false,
             last_job: None,
             backoff: Duration::ZERO,
