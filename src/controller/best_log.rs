@@ -53,7 +53,8 @@ impl<'a> LogSurvey<'a> {
     }
 
     /// The sole replica from before a reassignment, if none of the new ones has a record. It leads
-    /// as it would have without them, unless its log may stand in for one on a missing volume.
+    /// as it would have without them, unless its log may stand in for one on a missing volume. A closed
+    /// mirror would keep its holes, since only a sole replica asks the source again.
     fn sole_original(&self) -> Option<BrokerId> {
         let PartitionRegistration { replicas, adding_replicas, .. } = self.partition;
         let is_blank = |log: &LogReport| log.high_watermark == 0 && log.highest_epoch.0 < 0;
@@ -62,7 +63,8 @@ impl<'a> LogSurvey<'a> {
             .filter(|(id, log)| adding_replicas.contains(id) && is_blank(log) && !log.is_damaged)
             .count();
         let (id, log) = self.reports().find(|(id, _)| !adding_replicas.contains(id))?;
-        (blank_count + 1 == replicas.len() && !is_blank(log)).then_some(id)
+        (blank_count + 1 == replicas.len() && !is_blank(log) && !self.partition.is_closed())
+            .then_some(id)
     }
 
     /// Whether every replica has reported an undamaged log, which has all that it ever flushed. The

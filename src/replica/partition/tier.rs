@@ -173,9 +173,10 @@ impl Partition {
         })
     }
 
-    /// This does not take the lock of the state.
-    pub(crate) fn is_replicated(&self) -> bool {
-        lock(&self.registration).as_ref().is_some_and(|it| it.replicas.len() > 1)
+    /// Whether there were several replicas before any reassignment. This does not take the lock of the state.
+    pub(crate) fn was_replicated(&self) -> bool {
+        let registration = lock(&self.registration);
+        registration.as_ref().is_some_and(|it| it.replicas.len() > it.adding_replicas.len() + 1)
     }
 
     pub(crate) fn is_behind_restore(&self) -> bool {

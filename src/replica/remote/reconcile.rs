@@ -19,7 +19,7 @@ use ottla_base::reached;
 use ottla_config::BucketMode;
 use ottla_metadata::is_internal_topic;
 use ottla_protocol::batch::batches;
-use ottla_remote::{Chunk, Compaction, Manifest, ManifestChange, RemoteError, Transaction, retry};
+use ottla_remote::{Chunk, Manifest, ManifestChange, RemoteError, Transaction, retry};
 use ottla_storage::{Completeness, History, Log, LogCopy, Reliance, Sequel};
 
 /// Up to where `log` is known to have the same records as the bucket.
@@ -179,35 +179,42 @@ impl Job<'_> {
         self.catch_up(change.landed(), hole).await
     }
 
-    /// Sets aside the uploads of an earlier leader that this log has outlived, so that its own can follow.
-    /// A compacted backup stays, because its earlier chunks may rely on those records.
+    /// Tiering may have been turned off and on before its records were deleted. If the log has lost some
+    /// and gone on meanwhile, those are set aside so that its own can follow. Any other disagreement may
+    /// come from an older disk, and is the operator's to settle.
     pub(super) async fn cut_outlived_uploads(
         &self,
         change: &mut ManifestChange<'_>,
     ) -> Result<(), TierError> {
         let Self { storage, log, .. } = self;
         let manifest = change.landed().clone();
-        if !matches!(log.mode(), BucketMode::Backup | BucketMode::Tiered)
-            || manifest.is_empty()
-            || manifest.compaction != Compaction::default()
+        if log.mode() != BucketMode::Tiered
+            || !log.partition.config().remote_log_delete_on_disable
             || log.partition.is_closed()
+            || manifest.is_empty()
+            || !manifest.is_tiered()
+            || manifest.is_regained
             || !storage.metadata.image().uploads_mirrors()
         {
             return Ok(());
         }
         let comparison = storage.with_log(log, move |log, _| {
-            let offset = has_outlived(log, &manifest).then(|| common_end(log, &manifest));
-            Ok(offset.filter(|it| !log.has_evicted_records() || *it >= log.local_start_offset()))
+            // Turning tiering off gives up all evicted records.
+            let has_left = !log.has_evicted_records() && has_outlived(log, &manifest);
+            Ok(has_left.then(|| (log.start_offset(), common_end(log, &manifest))))
         });
-        let Some(offset) = comparison.await? else { return Ok(()) };
+        let Some((start_offset, common_end)) = comparison.await? else { return Ok(()) };
+        self.flush(move |log| log.durable_until() >= start_offset).await?;
         let (from, path) = (change.landed().end_offset, change.cut_path());
+        let to = common_end.max(start_offset).min(from);
+        change.raise_start(start_offset.min(from)).await?;
         let _memory = storage.upload_memory.acquire_many(storage.chunk_bytes as u32).await;
-        change.cut(offset).await?;
+        change.cut(to).await?;
         change.swap().await?;
         reached!("cut of outlived uploads");
-        tracing::warn!(
-            partition = %log.partition.name(), from, to = offset, path,
-            "records that the log has lost while it was not uploaded are set aside in the bucket"
+        tracing::error!(
+            partition = %log.partition.name(), from, to, path,
+            "the log has gone on without records that it had uploaded; they are set aside in the bucket"
         );
         Ok(())
     }
@@ -220,7 +227,7 @@ impl Job<'_> {
     ) -> Result<Option<Offset>, TierError> {
         let manifest = change.landed().clone();
         let partition = self.log.partition.name();
-        let is_replicated = self.log.partition.is_replicated();
+        let is_replicated = self.log.partition.was_replicated();
         let comparison = self.storage.with_log(self.log, move |log, _| {
             let hole = fillable_hole(log, &manifest);
             Ok(match hole {

@@ -425,10 +425,10 @@ async fn with_diverged_backup(mirror: Option<PartitionMirror>) -> TieredNode {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_backup_that_a_log_has_outlived_does_not_win_and_is_continued() {
+async fn a_backup_that_a_log_has_outlived_stays_but_does_not_win() {
     let it = with_diverged_backup(None).await.restart(|_| {}).await;
     it.node.partition(0).await_bucket();
-    assert_eq!([it.read(0).await, it.read_bucket().await], ["abcvwxyz", "abcvwxyz"]);
+    assert_eq!([it.read(0).await, it.read_bucket().await], ["abcvwxyz", "abcde"]);
 }
 
 #[tokio::test(start_paused = true)]
