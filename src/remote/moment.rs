@@ -138,6 +138,12 @@ pub(crate) fn end_at(mut manifest: Manifest, mark: Mark) -> Manifest {
             size_bytes: last.size_bytes.saturating_sub(surplus_bytes),
             surplus_bytes: last.surplus_bytes.saturating_add(surplus_bytes),
             max_timestamp: last.max_timestamp.min(max_timestamp),
+            // Records without timestamps count from their upload.
+            newest_ms: if max_timestamp < 0 {
+                last.newest_ms
+            } else {
+                last.newest_ms.min(max_timestamp)
+            },
             ..*last
         };
     }

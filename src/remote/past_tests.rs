@@ -24,6 +24,7 @@ struct Content {
     open_txns: Vec<Offset>,
     aborted_txns: BTreeSet<Offset>,
     max_timestamp: Option<i64>,
+    newest_ms: i64,
 }
 
 async fn content(folder: &PartitionFolder, manifest: &Manifest) -> Content {
@@ -33,6 +34,7 @@ async fn content(folder: &PartitionFolder, manifest: &Manifest) -> Content {
         open_txns: manifest.open_txns().iter().map(|it| it.first_offset).collect(),
         aborted_txns: BTreeSet::new(),
         max_timestamp: manifest.max_timestamp(),
+        newest_ms: manifest.newest_ms(),
     };
     let mut offset = manifest.start_offset;
     while let Some(entry) = folder.find_chunk(manifest, offset, i64::MIN).await.unwrap() {

@@ -38,7 +38,8 @@ enum BucketError {
     #[error(
         "the bucket belongs to the cluster {cluster_id} in generation {generation}, or to another copy \
          of its disks; each cluster needs a prefix of its own in ottla.remote.url. If that cluster is \
-         gone for good, ottla.remote.restore.generation={generation} restores it here"
+         gone for good, ottla.remote.restore.generation={generation} restores it here, as of any \
+         ottla.remote.restore.point that is still set"
     )]
     Taken { cluster_id: String, generation: i64 },
     #[error(

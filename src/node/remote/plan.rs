@@ -181,6 +181,9 @@ impl RestorePlan<'_> {
         let (filled, empty): (Vec<_>, Vec<_>) = topics.partition(|it| has_records(it));
         let newest_age_s = (self.newest_ms > 0).then(|| (now_ms - self.newest_ms) / 1000);
         tracing::info!(topics = filled.len(), newest_age_s, "the bucket has records");
+        let replicas = self.target.topics().partitions().flat_map(|it| &it.2.replicas);
+        let brokers = BTreeSet::from_iter(replicas.map(|id| id.0));
+        tracing::info!(?brokers, "the restored partitions need these brokers");
         if let Some(first) = empty.first() {
             tracing::warn!(topics = empty.len(), first = %first.name, "the bucket has no records of some topics");
         }

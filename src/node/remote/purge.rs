@@ -87,10 +87,11 @@ impl TopicPurge {
         let is_known = |id| present.contains(&id) || image.remote().deleted_topics.contains(&id);
         folders.retain(|(_, id)| !id.is_some_and(is_known));
         if image.remote().generation > 1
-            && let Some(generation) = self.bucket.generation_numbers().await?.first()
+            && let generations = self.bucket.generation_numbers().await?
+            && !generations.is_empty()
         {
             tracing::info!(
-                generation,
+                ?generations,
                 "the bucket keeps what it had before a restore, until `ottla tools bucket purge`"
             );
         }
