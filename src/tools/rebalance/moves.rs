@@ -179,15 +179,15 @@ impl<'a> Plan<'a> {
                 rate,
             )?;
             throttles::limit_directory_moves(admin, &self.directories, rate)?;
-        }
-        let mut failures = self.move_replicas(admin, out)?;
-        if rate.is_some() {
-            self.clear_throttles(admin, out)?;
         } else if has_throttles(admin)? {
             writeln!(
                 out,
                 "Brokers still have throttles from an earlier run. Run this with --throttle to remove them."
             )?;
+        }
+        let mut failures = self.move_replicas(admin, out)?;
+        if rate.is_some() {
+            self.clear_throttles(admin, out)?;
         }
         if self.scope == PlanScope::Even {
             let unmarked = self.planned.iter().filter(|(_, ids)| !marks.contains(ids[0]));
