@@ -81,8 +81,9 @@ monitoring:
   # The labels by which your Prometheus selects monitors and rules.
   labels: {}
 
+# To back up all topics there, add the setting ottla.remote.backup: true.
 tieredStorage:
-  # s3://bucket/prefix
+  # s3://bucket/prefix. For another store, set OTTLA_REMOTE_URL in `env` instead.
   url: ""
   region: ""
   endpoint: ""

@@ -289,6 +289,7 @@ def tiered_records_come_from_the_bucket(release):
     cluster.fill("--config remote.storage.enable=true --config local.retention.ms=1000")
     eventually(lambda: expect(cluster.tool("get-offsets --topic orders --time earliest-local"), "orders:0:1000"))
     cluster.expect_records(1)
+    eventually(lambda: expect("orders" in release.kubectl(*"exec ottla-0 -- ottla tools bucket list".split()), True))
     store.kill()
 
 

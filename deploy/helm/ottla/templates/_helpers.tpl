@@ -92,6 +92,12 @@ volumeMounts:
 {{- with .Values.sasl.existingSecret }}
 - { name: OTTLA_SASL, valueFrom: { secretKeyRef: { name: {{ tpl . $ | quote }}, key: users } } }
 {{- end }}
+{{- /* These are for `ottla tools bucket` in a pod. */}}
+{{- range $value, $name := dict "url" "URL" "region" "S3_REGION" "endpoint" "S3_ENDPOINT" }}
+{{- with get $.Values.tieredStorage $value }}
+- { name: OTTLA_REMOTE_{{ $name }}, value: {{ quote . }} }
+{{- end }}
+{{- end }}
 {{- with .Values.tieredStorage.existingSecret }}
 - { name: AWS_ACCESS_KEY_ID, valueFrom: { secretKeyRef: { name: {{ tpl . $ | quote }}, key: AWS_ACCESS_KEY_ID } } }
 - { name: AWS_SECRET_ACCESS_KEY, valueFrom: { secretKeyRef: { name: {{ tpl . $ | quote }}, key: AWS_SECRET_ACCESS_KEY } } }
