@@ -339,6 +339,18 @@ fn retention_just_before_a_kill_is_no_loss() {
 }
 
 #[test]
+fn retention_on_a_disk_without_room_for_an_empty_file_is_no_loss() {
+    let mut replica = Replica::filled();
+    let start = replica.log.segments()[2].base_offset;
+    replica.disk.sim.set_full(true);
+    replica.log.delete_segments_below(start).unwrap().remove().unwrap();
+    replica.disk.sim.set_full(false);
+    let replica = replica.restart(|_| {});
+    assert_eq!((replica.log.lost_start(), replica.log.start_offset()), (None, start));
+    assert_eq!(replica.log.last_epoch(), Some(EPOCH));
+}
+
+#[test]
 fn a_loss_after_a_deletion_is_noticed() {
     for is_flushed in [false, true] {
         let mut replica = Replica::filled();

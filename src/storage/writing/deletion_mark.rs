@@ -7,13 +7,12 @@ use std::path::PathBuf;
 
 use super::log::Log;
 use crate::error::{DiskError, IoContext};
-use crate::formats::file_names::DELETION_MARK_PREFIX;
+use crate::formats::file_names::{DELETION_MARK_PREFIX, EPOCH_CHECKPOINT};
 use crate::optional_files::remove_if_exists;
 use ottla_base::common::Offset;
 
 impl Log {
-    /// Call this before the segments below `first` are deleted. The deletion goes on without the mark
-    /// if there is no room even for that.
+    /// Call this before the segments below `first` are deleted.
     pub(super) fn write_deletion_mark(&mut self, first: Offset) -> Result<(), DiskError> {
         let is_judged_by_epochs = self.history().is_none() && self.is_never_compacted();
         if !is_judged_by_epochs || self.has_flushed_epochs_from(first) {
@@ -27,10 +26,17 @@ impl Log {
         };
         match result.context("write", &path) {
             Ok(()) => self.deletion_mark = Some(first),
-            Err(error) if error.is_transient() => {}
+            Err(error) if error.is_transient() => self.remove_epoch_checkpoint()?,
             Err(error) => return Err(error),
         }
         Ok(())
+    }
+
+    /// Some file systems have no room even for an empty file. A startup that finds no checkpoint reads
+    /// the epochs from the batches, and expects no earlier segment.
+    fn remove_epoch_checkpoint(&mut self) -> Result<(), DiskError> {
+        self.checkpointed_epochs = None;
+        remove_if_exists(&self.dir.files, &self.location.file_path(EPOCH_CHECKPOINT))
     }
 
     /// Call this while no flush is under way. A mark that stayed would hide a loss after a cut.
