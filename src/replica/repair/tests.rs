@@ -120,7 +120,9 @@ async fn a_sole_replica_reports_corruption_until_those_records_are_deleted() {
 #[tokio::test(start_paused = true)]
 async fn a_segment_that_cannot_be_repaired_is_put_beyond_the_reach_of_a_recovery() {
     let leader = Leader::new(&[1], 3).await;
+    leader.node.use_manual_flusher();
     assert_eq!(leader.consume_after(61 * SECOND).await, "corrupt");
+    leader.node.run_flusher();
     let offsets = |log: &ottla_storage::Log| (log.active_base_offset(), log.recovery_point());
     assert_eq!(leader.node.partition(0).with_log(offsets).unwrap(), (3, 3));
 }
