@@ -258,6 +258,7 @@ pub struct LogClaim<'a> {
     pub assigned_id: Uuid,
     /// The replica is part of the first image. Otherwise it is new and has never had a log.
     pub is_startup: bool,
+    pub has_several_brokers: bool,
     pub policy: LogPolicy,
     pub has_other_leader: bool,
     /// A reassignment is adding the replica.
@@ -346,10 +347,14 @@ impl LogClaim<'_> {
         };
         // A source may have had the log cut on purpose, and sends what else it lacks.
         let has_source = self.policy.writer == Writer::Source;
-        let may_be_short = is_refilled
-            && !has_source
+        let relies_on_bucket = is_refilled && !has_source;
+        let may_be_short = relies_on_bucket
             && (log.has_cut_torn_write() || log.is_incomplete() || self.is_dir_gone());
-        let from = damaged_from.or(may_be_short.then(|| log.end_offset()))?;
+        let Some(from) = damaged_from.or(may_be_short.then(|| log.end_offset())) else {
+            // Only an uploader flushes first. A follower may have crashed before it became the sole replica.
+            let may_have_followed = self.has_several_brokers && log.follows_crash();
+            return (relies_on_bucket && may_have_followed).then(|| log.end_offset());
+        };
         // Only the epochs tell where lost first segments began. Those of a compacted copy begin at its
         // first batch, which must not pass for a deletion.
         let is_start_guessed = from < log.start_offset() && !self.policy.may_delete && !has_source;

@@ -63,6 +63,10 @@ fn settle_bucket_use(config: &mut TopicConfig, topic: &str) {
     }
 }
 
+fn is_startup(delta: &MetadataDelta) -> bool {
+    delta.before.end_offset == 0
+}
+
 fn is_flushed_by_override(image: &Image, topic: &str) -> bool {
     let value = image.topic_configs(topic).and_then(|it| it.get("flush.messages"));
     value.is_some_and(|it| it.trim().parse().is_ok_and(|count: i64| count <= 1))
@@ -119,7 +123,7 @@ impl ReplicaLifecycle {
     /// directories, but syncs them in the background.
     pub fn apply_delta(&self, delta: &MetadataDelta) {
         let mut unclaimed = lock(&self.unclaimed);
-        let is_startup = delta.before.end_offset == 0;
+        let is_startup = is_startup(delta);
         let mut topics = self.topics.snapshot();
         for deleted in delta.deleted_topics() {
             lock(&self.flushed_topics).remove(deleted.id);
@@ -146,11 +150,11 @@ impl ReplicaLifecycle {
                     && change.before.is_none()
                     && change.after.replicas.contains(&self.broker_id)
             });
-            let claims = new_replicas.map(|(topic, change)| self.claim(topic, change, is_startup));
+            let claims = new_replicas.map(|(topic, change)| self.claim(topic, change, delta));
             unclaimed.create_ahead(&self.log_dirs, claims);
             for (topic, change) in batch {
                 let slots = new_slots.entry(topic.id).or_insert_with(|| Vec::clone(&topic.slots()));
-                removed.extend(self.update_slot(topic, slots, change, &mut unclaimed, is_startup));
+                removed.extend(self.update_slot(topic, slots, change, &mut unclaimed, delta));
             }
         }
         for (id, slots) in new_slots {
@@ -395,7 +399,7 @@ impl ReplicaLifecycle {
         slots: &mut Vec<PartitionSlot>,
         change: &PartitionChange<'_>,
         unclaimed: &mut UnclaimedLogs,
-        is_startup: bool,
+        delta: &MetadataDelta,
     ) -> Option<Arc<Partition>> {
         let index = usize::try_from(change.index).ok()?;
         let remote =
@@ -414,7 +418,7 @@ impl ReplicaLifecycle {
                 self.apply_role(partition, change);
             }
             (PartitionSlot::Remote { .. }, true) => {
-                let partition = self.create_replica(topic, change, unclaimed, is_startup);
+                let partition = self.create_replica(topic, change, unclaimed, delta);
                 self.apply_role(&partition, change);
                 slots[index] = PartitionSlot::Local(partition);
             }
@@ -455,9 +459,9 @@ impl ReplicaLifecycle {
         topic: &Topic,
         change: &PartitionChange<'_>,
         unclaimed: &mut UnclaimedLogs,
-        is_startup: bool,
+        delta: &MetadataDelta,
     ) -> Arc<Partition> {
-        let claim = self.claim(topic, change, is_startup);
+        let claim = self.claim(topic, change, delta);
         let logs = unclaimed.claim_or_create(&claim);
         if logs.future.is_some() {
             self.log_dirs.notify_placement_changed();
@@ -477,7 +481,7 @@ impl ReplicaLifecycle {
         &'a self,
         topic: &'a Topic,
         change: &PartitionChange<'_>,
-        is_startup: bool,
+        delta: &MetadataDelta,
     ) -> LogClaim<'a> {
         LogClaim {
             log_dirs: &self.log_dirs,
@@ -485,7 +489,8 @@ impl ReplicaLifecycle {
             log_config: &topic.log_config,
             topic_id: topic.id,
             assigned_id: change.after.replica_directory(self.broker_id),
-            is_startup,
+            is_startup: is_startup(delta),
+            has_several_brokers: delta.after.has_several_brokers(),
             has_restarted: change.after.restart_epoch().is_some(),
             epoch_floor: change.after.epoch_floor(),
             policy: LogPolicy::new(&topic.config(), change.after),

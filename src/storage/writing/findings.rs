@@ -6,6 +6,7 @@ use ottla_base::common::Offset;
 
 #[derive(Default)]
 pub(super) struct StartupFindings {
+    pub follows_crash: bool,
     pub has_cut_torn_write: bool,
     pub lost_start: Option<Offset>,
     pub recorded_start: Offset,
@@ -14,6 +15,11 @@ pub(super) struct StartupFindings {
 }
 
 impl Log {
+    /// Whether the log was opened after an unclean shutdown, which may have cost its unflushed records.
+    pub fn follows_crash(&self) -> bool {
+        self.findings.follows_crash
+    }
+
     /// Whether the startup has cut bytes from the log's end. A checkpoint lags behind the flushes, so
     /// they may have been durable records that have gone bad.
     pub fn has_cut_torn_write(&self) -> bool {

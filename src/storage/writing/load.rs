@@ -88,6 +88,7 @@ impl LogLoader {
         log.epochs = epochs.unwrap_or_default();
         log.checkpointed_epochs = Some(log.epochs.clone());
         log.findings = StartupFindings {
+            follows_crash: !self.had_clean_shutdown,
             has_cut_torn_write: false,
             lost_start: self.find_lost_start(&listing, &log.epochs),
             recorded_start: self.find_recorded_start(&listing, &log.epochs),

@@ -6,7 +6,9 @@ use crate::cleaner::LogCleaner;
 use ottla_config::BucketUse;
 use ottla_metadata::SHARE_TOPIC;
 use ottla_protocol::batch::records;
-use ottla_protocol::records::metadata::{MetadataRecord, PartitionMirror, RestorePoint};
+use ottla_protocol::records::metadata::{
+    MetadataRecord, PartitionMirror, RegisterBrokerRecord, RestorePoint,
+};
 
 /// Its uploads end at the last stable offset.
 pub(super) fn mixed_setup(policy: &str) -> TieredSetup {
@@ -502,6 +504,22 @@ async fn uploaded_records_that_a_recovery_takes_for_a_torn_write_come_back() {
         it.write("abcdefgh").await;
         assert_eq!(it.restart_after_kill(damage).read(0).await, "abcdefgh");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crashed_follower_that_is_now_the_sole_replica_gets_what_its_leader_has_uploaded() {
+    let leader = setup("delete").start().await;
+    leader.write("abcde").await;
+    let mut follower = setup("delete").start().await;
+    for broker_id in [1, 2] {
+        follower
+            .setup
+            .records
+            .push(RegisterBrokerRecord { broker_id, ..Default::default() }.into());
+    }
+    follower.store = leader.store.clone();
+    drop(leader);
+    assert_eq!(follower.restart_after_kill(|_| {}).read(0).await, "abcde");
 }
 
 #[tokio::test(start_paused = true)]

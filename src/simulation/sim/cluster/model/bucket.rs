@@ -124,6 +124,7 @@ impl PartitionModel {
 
     pub(super) fn check_bucket(&mut self, copy: BucketCopy, wall_ms: i64) {
         let Manifest { start_offset, end_offset, version, stamp, .. } = copy.manifest;
+        tracing::debug!(self.name, start_offset, end_offset, ?stamp, "manifest");
         let before = self.bucket.as_ref().map(|it| it.manifest.clone()).unwrap_or_default();
         assert!(version >= before.version && stamp >= before.stamp, "a manifest went back\n{self}");
         if self.may_leave_bucket {
