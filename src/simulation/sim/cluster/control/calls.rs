@@ -117,7 +117,7 @@ impl Run<'_> {
     async fn snapshot(&mut self) -> Result<(), TestError> {
         let name = pick(&self.random, &SNAPSHOTS);
         self.cluster.control().snapshot(named(name)).await?;
-        self.model.snapshots.insert(name, self.model.live.clone());
+        self.model.snapshot(name);
         Ok(())
     }
 

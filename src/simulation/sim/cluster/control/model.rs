@@ -22,10 +22,16 @@ pub struct TopicModel {
 
 pub type Contents = BTreeMap<&'static str, TopicModel>;
 
+#[derive(Clone, Default)]
+pub struct SnapshotModel {
+    contents: Contents,
+    doubtful_offsets: BTreeSet<&'static str>,
+}
+
 #[derive(Default)]
 pub struct ControlModel {
     pub live: Contents,
-    pub snapshots: BTreeMap<&'static str, Contents>,
+    pub snapshots: BTreeMap<&'static str, SnapshotModel>,
     /// The id that clients have last seen for each name. Only their own deletion frees them of it.
     pub ids: BTreeMap<&'static str, Uuid>,
     /// A fault has taken records of the group while these topics were gone, perhaps the deletion of their offsets.
@@ -44,8 +50,15 @@ impl ControlModel {
         }
     }
 
+    pub fn snapshot(&mut self, name: &'static str) {
+        let (contents, doubtful_offsets) = (self.live.clone(), self.doubtful_offsets.clone());
+        self.snapshots.insert(name, SnapshotModel { contents, doubtful_offsets });
+    }
+
     pub fn restore(&mut self, snapshot: &str) {
-        let before = std::mem::replace(&mut self.live, self.snapshots[snapshot].clone());
+        let SnapshotModel { contents, doubtful_offsets } = self.snapshots[snapshot].clone();
+        self.doubtful_offsets = doubtful_offsets;
+        let before = std::mem::replace(&mut self.live, contents);
         for (name, topic) in &mut self.live {
             let count = before.get(name).map_or(0, |it| it.partitions.len());
             topic.partitions.resize(count.max(topic.partitions.len()), BTreeSet::new());
