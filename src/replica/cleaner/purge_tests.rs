@@ -37,12 +37,21 @@ fn start_empty(leader: i32, isr: &[i32]) -> TestNode {
 
 /// Commits a batch of one record, as a follower of broker 2.
 fn replicate_batch(node: &TestNode, batch_at: impl FnOnce(Offset) -> BatchBuilder) {
+    let end_offset = node.partition(0).with_log(|log| log.end_offset()).unwrap();
+    replicate_with_high_watermark(node, end_offset + 1, batch_at);
+}
+
+fn replicate_with_high_watermark(
+    node: &TestNode,
+    high_watermark: Offset,
+    batch_at: impl FnOnce(Offset) -> BatchBuilder,
+) {
     let partition = node.partition(0);
     let FollowerStep::Fetch { position, .. } = node.replicas.follower.next_step(&partition) else {
         panic!("the replica does not follow")
     };
     let builder = batch_at(position.end_offset).leader_epoch(LeaderEpoch(0));
-    let (batches, high_watermark) = (&builder.build(), position.end_offset + 1);
+    let batches = &builder.build();
     let reliance = Reliance { until: LEADER_RELIES_UNTIL, epoch: Some(LeaderEpoch(0)) };
     let records = LeaderRecords { batches, high_watermark, start_offset: 0, reliance };
     assert!(node.replicas.follower.append(&partition, &mut { position }, &records));
@@ -254,8 +263,8 @@ async fn a_move_starts_anew_if_the_log_was_purged_while_its_target_was_away() {
     assert!(offsets_of_key(&node).is_empty());
 }
 
-/// The cleaner has come to offset 3, where the transaction that has replaced `k` is committed.
-fn with_displacing_transaction() -> TestNode {
+/// A transaction has replaced `k`, and its commit marker is at offset 3.
+fn with_transaction(high_watermark: Offset) -> TestNode {
     let node = start_empty(2, &[1, 2, 3]);
     let (id, epoch) = (ProducerId(7), ProducerEpoch(0));
     replicate(&node, "k", Some("old"));
@@ -274,7 +283,14 @@ fn with_displacing_transaction() -> TestNode {
         transaction_version: 1,
         expected_last_offset: None,
     };
-    replicate_batch(&node, |offset| BatchBuilder::marker(offset, &commit, NOW_MS));
+    let marker = |offset| BatchBuilder::marker(offset, &commit, NOW_MS);
+    replicate_with_high_watermark(&node, high_watermark, marker);
+    node
+}
+
+/// The cleaner has come to the transaction's marker.
+fn with_displacing_transaction() -> TestNode {
+    let node = with_transaction(4);
     assert!(node.manual_cleaner().clean_filthiest(0));
     assert_eq!(offsets_of_key(&node), [1]);
     node
@@ -284,6 +300,17 @@ fn with_displacing_transaction() -> TestNode {
 async fn a_transaction_displaces_a_value_only_when_its_marker_is_on_disk() {
     let node = with_displacing_transaction();
     assert_eq!(node.partition(0).with_log(|log| log.durable_until()).unwrap(), 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_displaces_no_value_after_a_restart_until_its_marker_is_committed() {
+    let node = with_transaction(3);
+    node.replicas.lifecycle.close(7).unwrap();
+    let node = start(node.stop().await, &DIRS, 2, &[1, 2, 3]);
+    node.manual_cleaner().clean_filthiest(0);
+    assert_eq!(offsets_of_key(&node), [0, 1]);
+    compact(&node);
+    assert_eq!(offsets_of_key(&node), [1]);
 }
 
 fn divergence_at(end_offset: Offset) -> Truncation {

@@ -123,12 +123,16 @@ impl Partition {
         });
     }
 
-    /// A snapshot of the segments, and the last stable offset.
+    /// A snapshot of the segments, and the offset below which all transactions have committed markers.
     pub(crate) fn clean_view(&self) -> Option<(CleanView, Offset)> {
         self.with_state(|state, _| {
             let high_watermark = state.high_watermark();
             let log = state.cleanable_log()?;
-            Some((log.clean_view(), last_stable_offset(log, high_watermark)))
+            let stable_offset = match log.knows_markers_from(high_watermark) {
+                true => last_stable_offset(log, high_watermark),
+                false => log.start_offset(),
+            };
+            Some((log.clean_view(), stable_offset))
         })
     }
 

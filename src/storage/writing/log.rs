@@ -212,6 +212,12 @@ impl Log {
         first.map(|first| first.max(self.start_offset))
     }
 
+    /// Whether [`Log::first_unstable_offset`] knows of every marker from `high_watermark` on. As in
+    /// Kafka, a restart or a cut forgets those below the snapshot of the producers that it loads.
+    pub fn knows_markers_from(&self, high_watermark: Offset) -> bool {
+        self.producers.restored_offset <= high_watermark
+    }
+
     /// Removes producers that have been idle for `producer.id.expiration.ms`.
     pub fn expire_producers(&mut self, now_ms: i64) {
         self.producers.expire(now_ms, self.dir.producer_expiration_ms.load(Ordering::Relaxed));

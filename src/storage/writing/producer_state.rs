@@ -204,6 +204,8 @@ pub struct ProducerTable {
     pub(crate) end_offset: Offset,
     /// The offset of the newest snapshot file.
     pub(crate) snapshot_offset: Offset,
+    /// `unreplicated` lacks the transactions that ended below this, because no snapshot has them.
+    pub(crate) restored_offset: Offset,
 }
 
 impl ProducerTable {
@@ -456,7 +458,7 @@ impl ProducerTable {
 
     /// The table that had `producers` at `offset`.
     pub(crate) fn restored(offset: Offset, producers: Vec<(ProducerId, ProducerEntry)>) -> Self {
-        let mut table = Self::new(offset);
+        let mut table = Self { restored_offset: offset, ..Self::new(offset) };
         producers.into_iter().for_each(|(id, producer)| table.restore(id, producer));
         table
     }
