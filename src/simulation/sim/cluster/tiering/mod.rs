@@ -249,12 +249,24 @@ pub fn forget_generations(cluster: &SimCluster) {
     store(cluster).with_objects(|objects| objects.retain(|name, _| !name.ends_with(".generation")));
 }
 
+/// The sum of the offsets up to which the bucket's copies are compacted.
+fn count_cleaned_offsets(cluster: &SimCluster, keys: &[PartitionKey]) -> i64 {
+    let observer = cluster.observer();
+    let copies = keys.iter().filter_map(|key| observer.records[*key].bucket.as_ref());
+    copies.map(|it| it.manifest.compaction.first_dirty_offset).sum()
+}
+
 /// Waits until the points have expired, and asserts that nothing is left but the newest state.
 pub async fn wait_for_sweep(cluster: &SimCluster, keys: &[PartitionKey]) {
     let retention_ms = points::owner(cluster).await.points.map_or(0, |it| it.retention_ms);
-    // Retention and compaction go on making points for a while.
-    let deadline = cluster.clock.deadline_in(RECOVERY_TIME + 6 * millis(retention_ms));
+    // Retention goes on making points for a while, and a slow cleaner for as long as it advances.
+    let patience = RECOVERY_TIME + 6 * millis(retention_ms);
+    let (mut deadline, mut cleaned_max) = (cluster.clock.deadline_in(patience), 0);
     while let count @ 1.. = count_orphans(cluster, keys).await {
+        let cleaned = count_cleaned_offsets(cluster, keys);
+        if cleaned > cleaned_max {
+            (deadline, cleaned_max) = (cluster.clock.deadline_in(patience), cleaned);
+        }
         let names = Vec::from_iter(store(cluster).objects().into_keys());
         let probe_count = names.iter().filter(|it| it.starts_with("probe-")).count();
         assert!(
