@@ -264,8 +264,10 @@ impl Run<'_> {
         let replication = &self.cluster.topology.replication;
         let slowness = match fault {
             // A roll takes several syncs, which must fit into the plan's short `replica.lag.time.max.ms`.
+            // Simulated files are synced one by one, and the balancer's new replicas add many to a flush.
             Fault::SlowSyncs if replication.flushes_every_append => {
-                Slowness::Syncs(time(&[20, 50, 500, 1_000]).min(replication.lag_max / 4))
+                let sync_count = if self.plan.has(Feature::Balancer) { 16 } else { 4 };
+                Slowness::Syncs(time(&[20, 50, 500, 1_000]).min(replication.lag_max / sync_count))
             }
             Fault::SlowSyncs => Slowness::Syncs(time(&[20, 50, 500, 1_000])),
             Fault::SlowLookups => Slowness::Lookups(time(&[50, 100, 700, 5_000])),
