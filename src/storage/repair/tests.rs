@@ -425,6 +425,23 @@ fn the_sweep_of_a_repair_loses_no_record() {
 }
 
 #[test]
+fn a_raised_offset_does_not_pass_for_a_gap_of_compaction_after_a_crash() {
+    for has_later_segment in [false, true] {
+        let mut replica = Replica::empty(LogConfig { compacted: true, ..small_config() });
+        let record = batch(&[(NOW, "v")]);
+        for offset in 0..3 {
+            if offset == 2 && has_later_segment {
+                replica.log.roll(NOW).unwrap();
+            }
+            append(&mut replica.log, &record).unwrap();
+        }
+        replica.log.allow_gaps(Reliance::NONE).unwrap();
+        replica.edit(0, |segment| segment[record.bytes.len() + 6] ^= 0xff);
+        assert_eq!(replica.restart(|_| {}).log.damaged_from(), Some(1));
+    }
+}
+
+#[test]
 fn records_that_overlap_the_next_segment_are_kept_in_a_stray_file() {
     let mut replica = Replica::filled();
     let surplus = replica.disk.files.read(&replica.path(1)).unwrap();

@@ -8,6 +8,7 @@ use ottla_base::common::Offset;
 pub(super) struct StartupFindings {
     pub follows_crash: bool,
     pub has_cut_torn_write: bool,
+    pub gap_before_last_batch: Option<Offset>,
     pub lost_start: Option<Offset>,
     pub recorded_start: Offset,
     /// Where there were indexes without their segment.

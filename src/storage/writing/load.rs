@@ -90,6 +90,7 @@ impl LogLoader {
         log.findings = StartupFindings {
             follows_crash: !self.had_clean_shutdown,
             has_cut_torn_write: false,
+            gap_before_last_batch: None,
             lost_start: self.find_lost_start(&listing, &log.epochs),
             recorded_start: self.find_recorded_start(&listing, &log.epochs),
             first_hole: listing.first_hole,

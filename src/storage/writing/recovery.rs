@@ -141,6 +141,8 @@ impl LogLoader {
             if let Some((completed, last_stable_offset)) = log.producers.apply(&header, marker) {
                 log.active.index_completed_txn(&completed, last_stable_offset);
             }
+            let has_gap = header.base_offset > log.end_offset;
+            log.findings.gap_before_last_batch = has_gap.then_some(log.end_offset);
             log.end_offset = header.next_offset();
         }
         let valid_bytes = batches.valid_bytes();
@@ -157,6 +159,7 @@ impl LogLoader {
         let tail = if foreign_records::is_intact(&handle, valid_bytes).context("read", &path)? {
             foreign_records::copy_tail_to_stray(&self.dir, &path, valid_bytes)?;
             log.findings.has_cut_torn_write = true;
+            distrust_last_gap(log);
             SegmentTail::Stray
         } else {
             SegmentTail::Torn(self.set_torn_tail_aside(log, &handle, valid_bytes)?)
@@ -230,6 +233,7 @@ impl LogLoader {
             return Ok(());
         }
         foreign_records::mark_stray(&self.dir, &path)?;
+        distrust_last_gap(log);
         let paths = FileKind::LOG_AND_INDEXES.map(|kind| segment.path(kind));
         paths.iter().try_for_each(|path| remove_if_exists(files, path))
     }
@@ -283,4 +287,11 @@ fn report_falling_epoch(log: &Log, offset: Offset) {
     let file = previous.map_or(&log.active.file, |segment| &segment.file);
     let reason = format!("the leader epoch falls at offset {offset}");
     file.report_corruption(&DiskError::corrupt(&file.path(FileKind::Log), reason));
+}
+
+/// Intact records do not continue the log. No CRC covers an offset, so a gap just before its last
+/// batch may be that batch's wrong offset. A cut above the gap would keep it as one of compaction.
+fn distrust_last_gap(log: &mut Log) {
+    let Some(gap) = log.findings.gap_before_last_batch else { return };
+    log.set_damaged_from(Some(log.damaged_from().map_or(gap, |known| known.min(gap))));
 }
