@@ -263,11 +263,10 @@ impl Run<'_> {
         let time = |choices_ms: &[u64]| Duration::from_millis(pick(&self.random, choices_ms));
         let replication = &self.cluster.topology.replication;
         let slowness = match fault {
-            // A roll takes several syncs, which must fit into the plan's short `replica.lag.time.max.ms`.
-            // Simulated files are synced one by one, and the balancer's new replicas add many to a flush.
+            // Simulated files are synced one by one, so a flush of a few rolled logs takes a dozen syncs.
+            // They must fit into the plan's short `replica.lag.time.max.ms`.
             Fault::SlowSyncs if replication.flushes_every_append => {
-                let sync_count = if self.plan.has(Feature::Balancer) { 16 } else { 4 };
-                Slowness::Syncs(time(&[20, 50, 500, 1_000]).min(replication.lag_max / sync_count))
+                Slowness::Syncs(time(&[20, 50, 500, 1_000]).min(replication.lag_max / 16))
             }
             Fault::SlowSyncs => Slowness::Syncs(time(&[20, 50, 500, 1_000])),
             Fault::SlowLookups => Slowness::Lookups(time(&[50, 100, 700, 5_000])),
