@@ -396,9 +396,10 @@ impl BucketOwner {
         let Some(claimed) = self.claimed_image().filter(|_| is_same_interval) else {
             return Ok(true);
         };
-        for id in claimed.folder_ids() {
-            if image.remote().deleted_topics.contains(&id)
-                && !self.bucket.partitions(id).await?.is_empty()
+        // Without a point before its deletion, even a topic that `claimed` lacks would be purged at once.
+        for id in &image.remote().deleted_topics {
+            if !claimed.remote().deleted_topics.contains(id)
+                && !self.bucket.partitions(*id).await?.is_empty()
             {
                 return Ok(true);
             }

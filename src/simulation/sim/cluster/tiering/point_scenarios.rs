@@ -81,6 +81,26 @@ fn a_deleted_topic_leaves_the_bucket_with_the_last_point_that_has_it() {
 }
 
 #[test]
+fn a_young_bucket_keeps_a_topic_that_is_deleted_before_the_metadata_has_followed() {
+    SimCluster::run(0, with_backup(single()), async |cluster| {
+        prepare(cluster);
+        let settings = &mut cluster.topology.settings;
+        settings.retain(|it| !it.0.ends_with(".interval.ms"));
+        settings.push(("remote.log.manager.task.interval.ms", "20"));
+        cluster.start_complete().await;
+        let mut client = cluster.insisting_client();
+        let configs = [(SWITCH, "true"), ("internal.segment.bytes", "500")];
+        topics::create_unmodelled(&mut client, TOPIC, 1, &configs).await;
+        let key = key(cluster);
+        write(cluster, 20).await;
+        cluster.wait_until(RECOVERY_TIME, "an upload", |it| count_chunks(it, key) > 0).await;
+        topics::delete(&mut client, Destination::AnyBroker, key.topic_id).await;
+        cluster.clock.sleep(RECOVERY_TIME).await;
+        assert!(count_chunks(cluster, key) > 0);
+    });
+}
+
+#[test]
 fn a_node_that_has_lost_its_settings_ends_no_point() {
     run_with_history(with_backup(single()), async |cluster| {
         let before = now(cluster);

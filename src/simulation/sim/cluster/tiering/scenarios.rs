@@ -19,7 +19,7 @@ const KEYS_CONFIGS: [(&str, &str); 4] = [
     ("min.cleanable.dirty.ratio", "0.1"),
 ];
 
-fn prepare(cluster: &mut SimCluster) {
+pub fn prepare(cluster: &mut SimCluster) {
     add_store(cluster);
     cluster.topology.session_timeout = 4 * SECOND;
     cluster.topology.settings.extend(STORE_SETTINGS);
