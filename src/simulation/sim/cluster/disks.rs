@@ -54,6 +54,11 @@ impl LogInventory {
     fn end(&self) -> Offset {
         self.batches.values().next_back().map_or(0, |(_, batch)| batch.offsets().end)
     }
+
+    fn gapless_end(&self) -> Option<Offset> {
+        let mut ends = self.batches.values().map(|(_, batch)| batch.offsets().end);
+        ends.find(|end| !self.batches.contains_key(end))
+    }
 }
 
 /// By the name of the directory.
@@ -225,6 +230,14 @@ impl SimCluster {
                     let taken = &mut partition.replicas.entry(node).or_default().taken;
                     taken.extend(lost.iter().map(|(_, batch)| batch.clone()));
                 }
+            } else if cause == Cause::PowerLoss
+                && before.batches.is_empty()
+                && let Some(start) = after.and_then(LogInventory::gapless_end)
+                && let Some(&end) = before.segments.last().filter(|it| start < **it)
+            {
+                // The power loss has undone the deletion of a segment whose end was never flushed.
+                let offsets = start..end;
+                partition.excuse_damage(node, Damage { cause, offsets, refetch_from: start });
             }
         }
     }
