@@ -435,9 +435,35 @@ fn a_raised_offset_does_not_pass_for_a_gap_of_compaction_after_a_crash() {
             }
             append(&mut replica.log, &record).unwrap();
         }
-        replica.log.allow_gaps(Reliance::NONE).unwrap();
+        replica.log.allow_gaps(Reliance::assumed(1_000)).unwrap();
         replica.edit(0, |segment| segment[record.bytes.len() + 6] ^= 0xff);
         assert_eq!(replica.restart(|_| {}).log.damaged_from(), Some(1));
+    }
+}
+
+#[test]
+fn the_last_batch_follows_a_gap_only_where_compaction_has_been() {
+    for (relied_on_until, is_orderly, damaged_from) in
+        [(1, false, Some(2)), (1, true, Some(0)), (1_000, false, None)]
+    {
+        let mut replica = Replica::empty(LogConfig { compacted: true, ..small_config() });
+        let record = batch(&[(NOW, "v")]);
+        for _ in 0..3 {
+            append(&mut replica.log, &record).unwrap();
+        }
+        replica.log.allow_gaps(Reliance::assumed(relied_on_until)).unwrap();
+        replica.edit(0, |segment| segment[2 * record.bytes.len() + 7] ^= 0x40);
+        let (_dir, log) = match is_orderly {
+            true => {
+                replica.disk.shut_down(replica.dir, replica.log);
+                replica.disk.reopen(Some(7))
+            }
+            false => {
+                let restarted = replica.restart(|_| {});
+                (restarted.dir, restarted.log)
+            }
+        };
+        assert_eq!((log.damaged_from(), log.end_offset()), (damaged_from, 67), "{is_orderly}");
     }
 }
 

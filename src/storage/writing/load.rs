@@ -350,7 +350,7 @@ impl LogLoader {
             log.end_offset = header.next_offset();
             max_timestamp = max_timestamp.including(&header);
         }
-        if self.contiguous_from().is_some_and(|from| log.end_offset - 1 > from) {
+        if self.gapless_from().is_some_and(|from| log.end_offset - 1 > from) {
             let reason = format!("end offset {} is beyond the checkpoint", log.end_offset);
             return Err(DiskError::corrupt(&file.path(FileKind::Log), reason));
         }

@@ -119,6 +119,7 @@ impl LogLoader {
             true => Some(self.start_offset),
             false => self.contiguous_from().filter(|_| log.copy_id().is_none()),
         };
+        let uncleaned_from = self.uncleaned_from().filter(|_| log.copy_id().is_none());
         let mut batches = RecoveryReader::new(&self.dir, &file, log.end_offset, contiguous_from)?
             .starting_at(log.active.size_bytes);
         while let Some(ValidBatch { header, bytes }) = batches.next()? {
@@ -144,6 +145,9 @@ impl LogLoader {
             let has_gap = header.base_offset > log.end_offset;
             log.findings.gap_before_last_batch = has_gap.then_some(log.end_offset);
             log.end_offset = header.next_offset();
+            if uncleaned_from.is_some_and(|from| header.base_offset > from) {
+                distrust_last_gap(log);
+            }
         }
         let valid_bytes = batches.valid_bytes();
         if valid_bytes == batches.file_bytes() {
@@ -189,8 +193,7 @@ impl LogLoader {
         if later[0] <= end_offset {
             return Ok(false);
         }
-        let mut gapless_from = self.contiguous_from().into_iter().chain(self.uncleaned_from());
-        if gapless_from.any(|from| end_offset >= from) {
+        if self.gapless_from().is_some_and(|from| end_offset >= from) {
             return Ok(true);
         }
         for base_offset in later {
@@ -201,7 +204,12 @@ impl LogLoader {
         Ok(true)
     }
 
-    /// From where no segment of a compacted log ends early, if that is known. A pass stores both a
+    /// From where the log has no gap, compacted or not, if that is known.
+    pub(super) fn gapless_from(&self) -> Option<Offset> {
+        self.contiguous_from().into_iter().chain(self.uncleaned_from()).min()
+    }
+
+    /// From where compaction has left no gap, if that is known. A pass stores both a
     /// checkpoint and its reliance before it begins, and earlier releases store only the former.
     fn uncleaned_from(&self) -> Option<Offset> {
         if self.written_by_kafka {
@@ -289,8 +297,9 @@ fn report_falling_epoch(log: &Log, offset: Offset) {
     file.report_corruption(&DiskError::corrupt(&file.path(FileKind::Log), reason));
 }
 
-/// Intact records do not continue the log. No CRC covers an offset, so a gap just before its last
-/// batch may be that batch's wrong offset. A cut above the gap would keep it as one of compaction.
+/// No CRC covers an offset, so a gap just before the last batch may be that batch's wrong offset: if no
+/// cleaner has come that far, or if intact records that follow do not continue the log. The records
+/// stay, for a replica that has no other to fetch them from.
 fn distrust_last_gap(log: &mut Log) {
     let Some(gap) = log.findings.gap_before_last_batch else { return };
     log.set_damaged_from(Some(log.damaged_from().map_or(gap, |known| known.min(gap))));
