@@ -80,6 +80,7 @@ impl Dispatcher {
             self.authorize(call, |request, access| authorize_fetch(request, &mut params, access));
         match pending.turn(&params) {
             Turn::Now { bytes_max } => params.max_bytes = bytes_max,
+            Turn::Probe => reader.leave_out_records(&mut params),
             Turn::At(time) => {
                 reader.record_progress(&params);
                 return Round::Postponed(time);

@@ -219,6 +219,14 @@ impl ReplicaReader {
         }
     }
 
+    /// Notes the follower's progress, and leaves a fetch that returns at once with no partition.
+    #[cold]
+    pub fn leave_out_records(&self, params: &mut FetchParams) {
+        self.record_progress(params);
+        params.partitions.clear();
+        params.parked = None;
+    }
+
     /// Rejects topics that a session still fetches although they were deleted and recreated under
     /// the same name. This is checked only when the request arrives: a topic that is deleted during
     /// the wait is reported as unknown, however soon its name is reused.

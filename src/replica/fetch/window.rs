@@ -30,6 +30,8 @@ const REPORT_PATIENCE: Duration = Duration::from_millis(400);
 const LINK_BYTES_MIN: usize = 256 << 10;
 /// A response that is this small measures the link's delay, and not its width.
 const PROBE_BYTES_MAX: usize = 16 << 10;
+/// After so many reports in a row that shrank the window, the leader measures the link's delay anew.
+const SLOW_REPORTS_MAX: u32 = 8;
 /// How long a partition may wait behind the records of others, beyond one round trip.
 const QUEUE_DELAY: Duration = Duration::from_millis(20);
 /// The number of a response after which the leader waits until the follower has applied all.
@@ -52,6 +54,8 @@ pub enum Turn {
     Now {
         bytes_max: i32,
     },
+    /// At once, and without records. A busy link that has become longer looks like a narrow one otherwise.
+    Probe,
     At(Instant),
     /// One of the responses in flight will cause a request.
     AfterRequest,
@@ -68,6 +72,8 @@ pub(super) struct Window {
     link_delay: Option<Duration>,
     /// What the link carries in two of those and the [`QUEUE_DELAY`], at the rate of the latest report.
     link_bytes: usize,
+    /// How many reports in a row have taken longer than that time.
+    slow_reports: u32,
     reported_bytes: u64,
 }
 
@@ -104,6 +110,7 @@ impl Window {
         let time = 2 * link_delay + QUEUE_DELAY;
         let round_trips = time.div_duration_f64(self.round_trip.max(SHORT_ROUND_TRIP));
         self.link_bytes = (round_trip_bytes as f64 * round_trips) as usize;
+        self.slow_reports = if self.round_trip > time { self.slow_reports + 1 } else { 0 };
     }
 
     pub fn is_in_flight(&self, number: i64) -> bool {
@@ -115,8 +122,9 @@ impl Window {
     }
 
     fn turn(&self, window_bytes: i32, now: Instant) -> Turn {
+        let is_probe_due = self.slow_reports >= SLOW_REPORTS_MAX;
         let (Some(oldest), Some(latest)) = (self.in_flight.front(), self.in_flight.back()) else {
-            return Turn::Now { bytes_max: window_bytes };
+            return if is_probe_due { Turn::Probe } else { Turn::Now { bytes_max: window_bytes } };
         };
         let sent_bytes: usize = self.in_flight.iter().map(|it| it.size_bytes).sum();
         let bytes_max = window_bytes.saturating_sub_unsigned(sent_bytes as u32);
@@ -125,6 +133,7 @@ impl Window {
         let is_full = bytes_max <= 0 || sent_bytes >= self.link_bytes.max(LINK_BYTES_MIN);
         match self.in_flight.len() {
             _ if latest.number == LAST_RESPONSE || is_full || is_overdue => Turn::AfterRequest,
+            _ if is_probe_due => Turn::AfterRequest,
             RESPONSES_MAX.. => Turn::AfterRequest,
             UNPACED_RESPONSES.. if now < paced_at => Turn::At(paced_at),
             _ => Turn::Now { bytes_max },

@@ -165,19 +165,21 @@ async fn many_small_responses_are_spread_over_the_round_trip_and_end_without_a_r
 }
 
 /// The most responses of a megabyte that come to be in flight, if the link needs `transfer` for each.
+/// Its delay is `LONG`, whatever the leader has measured as `link_delay`.
 fn most_in_flight(link_delay: Option<Duration>, transfer: Duration) -> usize {
     let (mut window, mut now) = (Window { link_delay, ..Window::default() }, Instant::default());
     let (mut number, mut most) = (0, 0);
     for _ in 0..50 {
-        while let Turn::Now { .. } = window.turn(10 << 20, now) {
+        while let turn @ (Turn::Now { .. } | Turn::Probe) = window.turn(10 << 20, now) {
             number += 1;
+            let size_bytes = if turn == Turn::Probe { 0 } else { 1 << 20 };
             let reported_bytes = window.reported_bytes;
-            let sent = SentResponse { number, size_bytes: 1 << 20, sent_at: now, reported_bytes };
+            let sent = SentResponse { number, size_bytes, sent_at: now, reported_bytes };
             window.in_flight.push_back(sent);
         }
         most = most.max(window.in_flight.len());
         let oldest = &window.in_flight[0];
-        now = now.max(oldest.sent_at + LONG) + transfer;
+        now = now.max(oldest.sent_at + LONG) + transfer * (oldest.size_bytes >> 20) as u32;
         window.take_receipt(Receipt::Until(oldest.number), now);
     }
     most
@@ -188,6 +190,12 @@ fn the_window_fills_only_as_far_as_the_link_carries_it() {
     let transfers = [1, 500].map(Duration::from_millis);
     assert_eq!(transfers.map(|it| most_in_flight(Some(LONG), it)), [10, 1]);
     assert_eq!(transfers.map(|it| most_in_flight(None, it)), [10, 3], "without a small response");
+}
+
+#[test]
+fn a_busy_link_that_has_become_longer_is_not_taken_for_a_narrow_one() {
+    let transfers = [1, 500].map(Duration::from_millis);
+    assert_eq!(transfers.map(|it| most_in_flight(Some(SHORT_ROUND_TRIP), it)), [10, 1]);
 }
 
 #[tokio::test(start_paused = true)]
