@@ -51,6 +51,11 @@ impl MetadataDelta {
         Self { before, after, topics: OnceLock::new() }
     }
 
+    /// Whether this is a subscriber's first delta, which has all that there is.
+    pub fn is_initial(&self) -> bool {
+        self.before.end_offset == 0
+    }
+
     /// The topics that exist only in the new image, ordered by id. A topic that was deleted and
     /// recreated with the same name counts as both deleted and created, with different ids.
     pub fn created_topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {

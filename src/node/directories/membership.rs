@@ -159,8 +159,8 @@ pub fn watch_reachability(
     let has_warned = AtomicBool::new(false);
     move |delta| {
         let was_fenced = |id| delta.before.broker(id).is_none_or(|broker| broker.is_fenced);
-        let is_due = delta.before.end_offset == 0
-            || delta.after.alive_brokers().any(|broker| was_fenced(broker.id));
+        let is_due =
+            delta.is_initial() || delta.after.alive_brokers().any(|broker| was_fenced(broker.id));
         if is_due && !has_warned.load(Ordering::Relaxed) {
             has_warned.store(warn_if_unreachable(&config, &own, &delta.after), Ordering::Relaxed);
         }

@@ -19,7 +19,7 @@ pub fn register_controller(metrics: &Metrics, apis: &Arc<ControllerApis>) {
     let elr_elections = metrics.elr_elections.clone();
     apis.committed_metadata.subscribe(move |delta: &MetadataDelta| {
         // The first delta replays the existing image, so it has no changes to count.
-        if delta.before.end_offset > 0 {
+        if !delta.is_initial() {
             let unclean = delta.changed_partitions().filter(|change| {
                 change.before.is_some_and(|before| is_unclean_election(before, change.after))
             });

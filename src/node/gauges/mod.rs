@@ -27,7 +27,7 @@ pub fn register_broker(broker: &Arc<Broker>, frames: MemoryPool, draining: Arc<A
     let id = broker.id;
     broker.applied_metadata.subscribe(move |delta: &MetadataDelta| {
         // The first delta replays the existing image, so it has no changes to count.
-        if delta.before.end_offset > 0 {
+        if !delta.is_initial() {
             let changes = delta
                 .changed_partitions()
                 .filter_map(|change| Some((change.before?, change.after)));

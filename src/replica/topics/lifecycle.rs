@@ -63,10 +63,6 @@ fn settle_bucket_use(config: &mut TopicConfig, topic: &str) {
     }
 }
 
-fn is_startup(delta: &MetadataDelta) -> bool {
-    delta.before.end_offset == 0
-}
-
 fn is_flushed_by_override(image: &Image, topic: &str) -> bool {
     let value = image.topic_configs(topic).and_then(|it| it.get("flush.messages"));
     value.is_some_and(|it| it.trim().parse().is_ok_and(|count: i64| count <= 1))
@@ -123,7 +119,7 @@ impl ReplicaLifecycle {
     /// directories, but syncs them in the background.
     pub fn apply_delta(&self, delta: &MetadataDelta) {
         let mut unclaimed = lock(&self.unclaimed);
-        let is_startup = is_startup(delta);
+        let is_startup = delta.is_initial();
         let mut topics = self.topics.snapshot();
         for deleted in delta.deleted_topics() {
             lock(&self.flushed_topics).remove(deleted.id);
@@ -489,7 +485,7 @@ impl ReplicaLifecycle {
             log_config: &topic.log_config,
             topic_id: topic.id,
             assigned_id: change.after.replica_directory(self.broker_id),
-            is_startup: is_startup(delta),
+            is_startup: delta.is_initial(),
             has_several_brokers: delta.after.has_several_brokers(),
             has_restarted: change.after.restart_epoch().is_some(),
             epoch_floor: change.after.epoch_floor(),
