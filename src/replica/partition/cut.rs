@@ -3,6 +3,7 @@
 
 use super::Partition;
 use super::follow::{FetchPosition, log_at};
+use super::mirror::copied_epoch_end;
 use super::state::PartitionState;
 use super::transition::Event;
 use super::waiters::PendingWakeups;
@@ -66,11 +67,11 @@ struct CutPlan {
     damaged_from: Option<Offset>,
 }
 
-fn plan_cut(log: &Log, truncation: &Truncation, standing: Standing) -> CutPlan {
+fn plan_cut(log: &Log, truncation: &Truncation, standing: Standing) -> Result<CutPlan, DiskError> {
     let damaged_from = log.damaged_from();
-    match *truncation {
+    Ok(match *truncation {
         Truncation::Diverged { epoch, end_offset } => {
-            plan_divergence(log, shared_end(log, epoch, end_offset), standing)
+            plan_divergence(log, shared_end(log, epoch, end_offset)?, standing)
         }
         Truncation::DivergedAt(offset) => plan_divergence(log, offset, standing),
         Truncation::Refetch(offset) => {
@@ -92,7 +93,7 @@ fn plan_cut(log: &Log, truncation: &Truncation, standing: Standing) -> CutPlan {
         }
         Truncation::Skip(ref base) => CutPlan { cut: Cut::Skip(base.clone()), damaged_from },
         Truncation::Rewind(ref base) => CutPlan { cut: Cut::Rewind(base.clone()), damaged_from },
-    }
+    })
 }
 
 /// The records from `offset` on are lost. If compaction has relied on them, the rest is fetched whole.
@@ -127,13 +128,18 @@ fn loses_keys(log: &Log, offset: Offset, sequel: Sequel) -> bool {
 /// If this log does not have the source's epoch, it is cut to the end of the one before, and the next
 /// fetch compares that. Nothing can be compared among deleted records, so a log that diverges there
 /// starts anew.
-fn shared_end(log: &Log, epoch: LeaderEpoch, end_offset: Offset) -> Offset {
-    let own_end = log.end_offset_for_epoch(epoch).map_or(log.end_offset(), |it| it.1);
+fn shared_end(log: &Log, epoch: LeaderEpoch, end_offset: Offset) -> Result<Offset, DiskError> {
+    let mut own_end = log.end_offset_for_epoch(epoch).map_or(log.end_offset(), |it| it.1);
+    // A gap before the next epoch is lost with it, and the source may have records there.
+    let local_start = log.local_start_offset();
+    if local_start < own_end && own_end < log.end_offset() {
+        own_end = copied_epoch_end(log, own_end)?.max(local_start);
+    }
     let offset = own_end.min(end_offset);
     let is_among_deleted = log.has_deleted(offset)
         || log.epoch_for_offset(offset - 1) > Some(epoch)
         || (offset < log.end_offset() && log.epoch_for_offset(offset).is_none());
-    if is_among_deleted { 0 } else { offset }
+    Ok(if is_among_deleted { 0 } else { offset })
 }
 
 /// A log that began among its evicted records would give up those before them.
@@ -149,17 +155,17 @@ impl Partition {
         &self,
         position: FetchPosition,
         truncation: &Truncation,
-    ) -> Option<Offset> {
+    ) -> Result<Option<Offset>, DiskError> {
         self.with_state(|state, _| {
-            let log = log_at(state, position)?;
+            let Some(log) = log_at(state, position) else { return Ok(None) };
             let offset = match *truncation {
-                Truncation::Diverged { epoch, end_offset } => shared_end(log, epoch, end_offset),
+                Truncation::Diverged { epoch, end_offset } => shared_end(log, epoch, end_offset)?,
                 Truncation::DivergedAt(offset) => offset,
                 Truncation::Refetch(_) | Truncation::Skip(_) | Truncation::Rewind(_) => {
-                    return None;
+                    return Ok(None);
                 }
             };
-            Some(if loses_keys(log, offset, Sequel::NONE) { 0 } else { offset })
+            Ok(Some(if loses_keys(log, offset, Sequel::NONE) { 0 } else { offset }))
         })
     }
 
@@ -181,11 +187,17 @@ impl Partition {
             let Some(log) = log_at(state, position) else {
                 return Ok(TruncationProgress { is_done: true, stale_dirs: Vec::new() });
             };
-            let plan = plan_cut(log, truncation, standing);
+            let dir_index = self.dir_index();
+            let plan = match plan_cut(log, truncation, standing) {
+                Ok(plan) => plan,
+                Err(error) if error.is_transient() => {
+                    return Ok(TruncationProgress { is_done: false, stale_dirs: Vec::new() });
+                }
+                Err(source) => return Err(TruncationError { dir_index, source }),
+            };
             if let Some(dir_index) = cut_future(state, plan.cut.end_offset(), now_ms)? {
                 return Ok(TruncationProgress { is_done: false, stale_dirs: vec![dir_index] });
             }
-            let dir_index = self.dir_index();
             let high_watermark = state.high_watermark();
             let log = state.log_mut().expect("a position has a log");
             let old_damage = log.damaged_from();

@@ -16,7 +16,7 @@ use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 use ottla_base::common::{LeaderEpoch, NO_OFFSET, Offset, ProducerId, lock};
 use ottla_base::env::Instant;
 use ottla_base::reached;
-use ottla_storage::{Log, Reliance, StorageError};
+use ottla_storage::{DiskError, Log, Reliance, StorageError};
 
 /// The tool reports every one to five seconds. After this long without it, the lag is unknown.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
@@ -109,14 +109,14 @@ pub(super) fn source_end(state: &PartitionState) -> Option<Offset> {
     }
 }
 
-/// How far a follower may have a copied epoch whose successor's first batch is at `next_start`. The
+/// How far two logs may share a copied epoch whose successor's first batch is at `next_start`. The
 /// source may have been cut anywhere in a gap before that batch, so no record in the gap may stay.
 #[cold]
-pub(super) fn copied_epoch_end(log: &Log, next_start: Offset) -> Result<Offset, ReplicaError> {
+pub(super) fn copied_epoch_end(log: &Log, next_start: Offset) -> Result<Offset, DiskError> {
     match log.batches_end_below(next_start) {
         // The read that comes to those batches has them repaired.
         Err(error) if error.is_corruption() => Ok(next_start),
-        result => result.map_err(|error| ReplicaError::from_read_error(&error)),
+        result => result,
     }
 }
 

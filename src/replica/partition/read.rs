@@ -480,7 +480,8 @@ fn check_position(
         let (epoch, mut epoch_end) =
             log.end_offset_for_epoch(last_fetched_epoch).ok_or_else(out_of_range)?;
         if epoch < copied_below && epoch_end < end {
-            epoch_end = copied_epoch_end(log, epoch_end)?;
+            epoch_end = copied_epoch_end(log, epoch_end)
+                .map_err(|it| ReplicaError::from_read_error(&it))?;
         }
         if epoch < last_fetched_epoch || epoch_end < offset {
             return Ok(Some((epoch, epoch_end)));

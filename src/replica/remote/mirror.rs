@@ -95,7 +95,10 @@ impl Job<'_> {
         let (partition, position, truncation) =
             (cut.partition.clone(), cut.position, cut.truncation.clone());
         let search = storage.on_disk(partition.dir_index(), move || {
-            Ok(partition.is_closed().then(|| partition.find_divergence(position, &truncation)))
+            partition
+                .is_closed()
+                .then(|| partition.find_divergence(position, &truncation))
+                .transpose()
         });
         let offset = search.await?.flatten().ok_or(TierError::Postponed)?;
         let status = self.status().await?;

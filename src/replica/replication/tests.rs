@@ -312,6 +312,16 @@ async fn a_follower_cuts_to_the_last_epoch_that_it_may_share() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_gap_before_a_lost_epoch_is_cut_with_it() {
+    let mut node = node(2, &[1, 2], &[]);
+    node.apply([partition_change(1, 0, 3, None), partition_change(1, 0, 2, None)]);
+    replicate(&node, position(&node), &[stored(0, 0), stored(5, 2)], 0);
+    let diverged = Truncation::Diverged { epoch: LeaderEpoch(0), end_offset: 3 };
+    truncate(&node, position(&node), diverged).await;
+    assert_eq!(position(&node).end_offset, 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_cut_is_put_off_if_a_flush_has_raised_the_recovery_point_again() {
     let node = node(2, &[1, 2], &[]);
     replicate(&node, position(&node), &[stored(0, 0), stored(1, 0)], 0);
