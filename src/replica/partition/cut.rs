@@ -71,9 +71,9 @@ fn plan_cut(log: &Log, truncation: &Truncation, standing: Standing) -> Result<Cu
     let damaged_from = log.damaged_from();
     Ok(match *truncation {
         Truncation::Diverged { epoch, end_offset } => {
-            plan_divergence(log, shared_end(log, epoch, end_offset)?, standing)
+            plan_divergence(log, shared_end(log, epoch, end_offset), standing)?
         }
-        Truncation::DivergedAt(offset) => plan_divergence(log, offset, standing),
+        Truncation::DivergedAt(offset) => plan_divergence(log, offset, standing)?,
         Truncation::Refetch(offset) => {
             let offset = log.refetch_offset(offset);
             // A sole replica has no election that would remind it of an unfinished download.
@@ -97,7 +97,7 @@ fn plan_cut(log: &Log, truncation: &Truncation, standing: Standing) -> Result<Cu
 }
 
 /// The records from `offset` on are lost. If compaction has relied on them, the rest is fetched whole.
-fn plan_divergence(log: &Log, offset: Offset, standing: Standing) -> CutPlan {
+fn plan_divergence(log: &Log, offset: Offset, standing: Standing) -> Result<CutPlan, DiskError> {
     let is_committed = offset < standing.committed_offset;
     // The next leader of a mirror copies again what the last one had not committed.
     let comes_back = standing.is_closed && !standing.is_elected && !is_committed;
@@ -106,19 +106,27 @@ fn plan_divergence(log: &Log, offset: Offset, standing: Standing) -> CutPlan {
     let is_kept = is_committed || log.damaged_from().is_some();
     let cause = if is_kept { CutCause::Committed } else { CutCause::Unconfirmed };
     if !loses_keys(log, offset, sequel) {
-        let cut = cut_end(log, offset, cause);
-        // A mirror's follower stays in the ISR through a cut, and must not lead without its evicted records.
+        let cut = cut_end(log, kept_end(log, offset)?, cause);
+        // A mirror's follower stays in the ISR through a cut, and must not lead without what lies below `offset`.
         let given_up = Some(cut.end_offset()).filter(|end| *end < offset && !standing.is_elected);
-        return CutPlan { cut, damaged_from: log.damaged_from().into_iter().chain(given_up).min() };
+        let damaged_from = log.damaged_from().into_iter().chain(given_up).min();
+        return Ok(CutPlan { cut, damaged_from });
     }
     if standing.is_elected {
         // It has nobody to hand over to while it counts as damaged, so it starts over at once.
-        return CutPlan {
-            cut: cut_end(log, 0, CutCause::Committed),
-            damaged_from: log.damaged_from(),
-        };
+        let cut = cut_end(log, 0, CutCause::Committed);
+        return Ok(CutPlan { cut, damaged_from: log.damaged_from() });
     }
-    CutPlan { cut: cut_end(log, offset, cause), damaged_from: Some(log.segment_base_for(0)) }
+    Ok(CutPlan { cut: cut_end(log, offset, cause), damaged_from: Some(log.segment_base_for(0)) })
+}
+
+/// A gap before lost records is lost with them, because the source may have records there.
+fn kept_end(log: &Log, offset: Offset) -> Result<Offset, DiskError> {
+    let local_start = log.local_start_offset();
+    if offset <= local_start || offset >= log.end_offset() {
+        return Ok(offset);
+    }
+    Ok(copied_epoch_end(log, offset)?.max(local_start))
 }
 
 fn loses_keys(log: &Log, offset: Offset, sequel: Sequel) -> bool {
@@ -128,18 +136,13 @@ fn loses_keys(log: &Log, offset: Offset, sequel: Sequel) -> bool {
 /// If this log does not have the source's epoch, it is cut to the end of the one before, and the next
 /// fetch compares that. Nothing can be compared among deleted records, so a log that diverges there
 /// starts anew.
-fn shared_end(log: &Log, epoch: LeaderEpoch, end_offset: Offset) -> Result<Offset, DiskError> {
-    let mut own_end = log.end_offset_for_epoch(epoch).map_or(log.end_offset(), |it| it.1);
-    // A gap before the next epoch is lost with it, and the source may have records there.
-    let local_start = log.local_start_offset();
-    if local_start < own_end && own_end < log.end_offset() {
-        own_end = copied_epoch_end(log, own_end)?.max(local_start);
-    }
+fn shared_end(log: &Log, epoch: LeaderEpoch, end_offset: Offset) -> Offset {
+    let own_end = log.end_offset_for_epoch(epoch).map_or(log.end_offset(), |it| it.1);
     let offset = own_end.min(end_offset);
     let is_among_deleted = log.has_deleted(offset)
         || log.epoch_for_offset(offset - 1) > Some(epoch)
         || (offset < log.end_offset() && log.epoch_for_offset(offset).is_none());
-    Ok(if is_among_deleted { 0 } else { offset })
+    if is_among_deleted { 0 } else { offset }
 }
 
 /// A log that began among its evicted records would give up those before them.
@@ -159,13 +162,13 @@ impl Partition {
         self.with_state(|state, _| {
             let Some(log) = log_at(state, position) else { return Ok(None) };
             let offset = match *truncation {
-                Truncation::Diverged { epoch, end_offset } => shared_end(log, epoch, end_offset)?,
+                Truncation::Diverged { epoch, end_offset } => shared_end(log, epoch, end_offset),
                 Truncation::DivergedAt(offset) => offset,
                 Truncation::Refetch(_) | Truncation::Skip(_) | Truncation::Rewind(_) => {
                     return Ok(None);
                 }
             };
-            Ok(Some(if loses_keys(log, offset, Sequel::NONE) { 0 } else { offset }))
+            Ok(Some(if loses_keys(log, offset, Sequel::NONE) { 0 } else { kept_end(log, offset)? }))
         })
     }
 

@@ -312,13 +312,16 @@ async fn a_follower_cuts_to_the_last_epoch_that_it_may_share() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_gap_before_a_lost_epoch_is_cut_with_it() {
-    let mut node = node(2, &[1, 2], &[]);
-    node.apply([partition_change(1, 0, 3, None), partition_change(1, 0, 2, None)]);
-    replicate(&node, position(&node), &[stored(0, 0), stored(5, 2)], 0);
-    let diverged = Truncation::Diverged { epoch: LeaderEpoch(0), end_offset: 3 };
-    truncate(&node, position(&node), diverged).await;
-    assert_eq!(position(&node).end_offset, 1);
+async fn the_gap_before_a_lost_batch_is_cut_with_it_and_has_to_be_fetched() {
+    for lost_epoch in [0, 2] {
+        let mut node = node(2, &[1, 2], &[]);
+        node.apply([partition_change(1, 0, 3, None), partition_change(1, 0, 2, None)]);
+        replicate(&node, position(&node), &[stored(0, 0), stored(5, lost_epoch)], 0);
+        let diverged = Truncation::Diverged { epoch: LeaderEpoch(0), end_offset: 3 };
+        truncate(&node, position(&node), diverged).await;
+        let ends = node.partition(0).with_log(|log| (log.end_offset(), log.damaged_from()));
+        assert_eq!(ends.unwrap(), (1, Some(1)), "epoch {lost_epoch}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
