@@ -16,6 +16,9 @@ use ottla_base::env::FileOp;
 use ottla_base::env::fault_sweep::sweep_faults;
 use ottla_protocol::batch::BatchBuilder;
 
+#[path = "gap_tests.rs"]
+mod gaps;
+
 const EIO: i32 = 5;
 
 struct Replica {
@@ -422,49 +425,6 @@ fn the_sweep_of_a_repair_loses_no_record() {
         assert!(fetched.iter().all(|it| *it == 0 || (removed[0]..23).contains(it)), "{fetched:?}");
         assert!(!is_complete || fetched.is_empty());
     });
-}
-
-#[test]
-fn a_raised_offset_does_not_pass_for_a_gap_of_compaction_after_a_crash() {
-    for has_later_segment in [false, true] {
-        let mut replica = Replica::empty(LogConfig { compacted: true, ..small_config() });
-        let record = batch(&[(NOW, "v")]);
-        for offset in 0..3 {
-            if offset == 2 && has_later_segment {
-                replica.log.roll(NOW).unwrap();
-            }
-            append(&mut replica.log, &record).unwrap();
-        }
-        replica.log.allow_gaps(Reliance::assumed(1_000)).unwrap();
-        replica.edit(0, |segment| segment[record.bytes.len() + 6] ^= 0xff);
-        assert_eq!(replica.restart(|_| {}).log.damaged_from(), Some(1));
-    }
-}
-
-#[test]
-fn the_last_batch_follows_a_gap_only_where_compaction_has_been() {
-    for (relied_on_until, is_orderly, damaged_from) in
-        [(1, false, Some(2)), (1, true, Some(0)), (1_000, false, None)]
-    {
-        let mut replica = Replica::empty(LogConfig { compacted: true, ..small_config() });
-        let record = batch(&[(NOW, "v")]);
-        for _ in 0..3 {
-            append(&mut replica.log, &record).unwrap();
-        }
-        replica.log.allow_gaps(Reliance::assumed(relied_on_until)).unwrap();
-        replica.edit(0, |segment| segment[2 * record.bytes.len() + 7] ^= 0x40);
-        let (_dir, log) = match is_orderly {
-            true => {
-                replica.disk.shut_down(replica.dir, replica.log);
-                replica.disk.reopen(Some(7))
-            }
-            false => {
-                let restarted = replica.restart(|_| {});
-                (restarted.dir, restarted.log)
-            }
-        };
-        assert_eq!((log.damaged_from(), log.end_offset()), (damaged_from, 67), "{is_orderly}");
-    }
 }
 
 #[test]

@@ -145,7 +145,7 @@ impl LogLoader {
             let has_gap = header.base_offset > log.end_offset;
             log.findings.gap_before_last_batch = has_gap.then_some(log.end_offset);
             log.end_offset = header.next_offset();
-            if uncleaned_from.is_some_and(|from| header.base_offset > from) {
+            if uncleaned_from.is_some_and(|from| header.base_offset > from.max(self.start_offset)) {
                 distrust_last_gap(log);
             }
         }
@@ -241,7 +241,9 @@ impl LogLoader {
             return Ok(());
         }
         foreign_records::mark_stray(&self.dir, &path)?;
-        distrust_last_gap(log);
+        if base_offset < log.end_offset {
+            distrust_last_gap(log);
+        }
         let paths = FileKind::LOG_AND_INDEXES.map(|kind| segment.path(kind));
         paths.iter().try_for_each(|path| remove_if_exists(files, path))
     }
