@@ -157,7 +157,8 @@ def truncate_beside_full_disk() -> None:
         victim.fill_disk()
         ask.produce(victim, "full", 0)
         victim.host.ignore_calls_from(other.host, [INTERNAL_PORT])
-        for value in ("for a fetch that is waiting", "unreplicated"):
+        # The first record goes to the fetch that is waiting, and fills the window of responses that may follow it.
+        for value in ("x" * 500_000, "unreplicated"):
             write(victim, "roomy", value, acks=1)
         victim.pause()
         cluster.heal()
