@@ -258,7 +258,8 @@ impl SecurityRequest for ExpireTokenParams {
         let token = soft.tokens.find(image, &self.hmac, cx)?;
         check_renewer(token, &self.client)?;
         if self.period_ms < 0 {
-            return Ok(ControllerResult { records: vec![removal(token)], response: cx.now_ms });
+            // A token is valid in the millisecond of its expiry, and the response may arrive within this one.
+            return Ok(ControllerResult { records: vec![removal(token)], response: cx.now_ms - 1 });
         }
         if token.is_expired(cx.now_ms) {
             return Err(TokenError::Expired.into());

@@ -49,7 +49,7 @@ fn a_token_is_renewed_up_to_its_lifetime_even_by_another_controller() {
     fixture.advance_to(26);
     assert_eq!(fixture.change(renewal("owner", &hmac, -1)), Err(TokenError::Expired.into()));
     assert_eq!(fixture.change(expiry("owner", &hmac, 1)), Err(TokenError::Expired.into()));
-    assert_eq!(fixture.change(expiry("owner", &hmac, -1)), Ok(26_000));
+    assert_eq!(fixture.change(expiry("owner", &hmac, -1)), Ok(25_999));
     assert_eq!(fixture.change(renewal("owner", &hmac, -1)), Err(TokenError::NotFound.into()));
 }
 
