@@ -224,15 +224,19 @@ impl UnclaimedLogs {
             if topic.partition(name.partition).is_some_and(|it| it.leader.is_none()) {
                 return true;
             }
-            for surplus in logs.extract_if(.., |log| log.topic_id == Some(topic.id)) {
-                if surplus.log.size_bytes() == 0 {
-                    log_dirs.delete_log(surplus.dir_index, name, &surplus.log);
-                } else {
-                    let what = "a log that the metadata does not assign to this broker, as after a \
-                        reassignment or a restore,";
-                    log_dirs.mark_stray(surplus.dir_index, name, &surplus.log, what);
-                }
-            }
+            let what = "a log that the metadata does not assign to this broker, as after a \
+                reassignment or a restore,";
+            let surplus = logs.extract_if(.., |log| log.topic_id == Some(topic.id));
+            surplus.for_each(|log| log.set_aside(log_dirs, name, what));
+            !logs.is_empty()
+        });
+    }
+
+    /// Sets aside what was kept for an election. Under `--test`, the topic's id can return.
+    pub fn set_aside_deleted(&mut self, log_dirs: &LogDirectories, topic_id: TopicId) {
+        self.logs.retain(|name, logs| {
+            let surplus = logs.extract_if(.., |log| log.topic_id == Some(topic_id));
+            surplus.for_each(|log| log.set_aside(log_dirs, name, "the log of a deleted topic"));
             !logs.is_empty()
         });
     }
@@ -244,6 +248,16 @@ impl UnclaimedLogs {
                 let high_watermark = log.end_offset().min(*high_watermark);
                 shutdown.close_log(*dir_index, log, name.clone(), high_watermark);
             }
+        }
+    }
+}
+
+impl UnclaimedLog {
+    /// Marks it as stray, or deletes it if it is empty.
+    fn set_aside(&self, log_dirs: &LogDirectories, name: &TopicPartition, what: &str) {
+        match self.log.size_bytes() {
+            0 => log_dirs.delete_log(self.dir_index, name, &self.log),
+            _ => log_dirs.mark_stray(self.dir_index, name, &self.log, what),
         }
     }
 }
@@ -469,17 +483,11 @@ impl LogClaim<'_> {
     /// Deletes a log if it is empty or `retained` has its records, and marks it as stray otherwise.
     fn discard(&self, surplus: &UnclaimedLog, retained: Option<&UnclaimedLog>) {
         let UnclaimedLog { dir_index, log, .. } = surplus;
-        if log.size_bytes() == 0
-            || retained.is_some_and(|retained| contains_last_batch_of(&retained.log, log))
-        {
+        if retained.is_some_and(|retained| contains_last_batch_of(&retained.log, log)) {
             return self.log_dirs.delete_log(*dir_index, &self.name, log);
         }
-        self.log_dirs.mark_stray(
-            *dir_index,
-            &self.name,
-            log,
-            "a duplicate log, or the log of a deleted topic,",
-        );
+        let what = "a duplicate log, or the log of a deleted topic,";
+        surplus.set_aside(self.log_dirs, &self.name, what);
     }
 
     fn promote(&self, mut future: UnclaimedLog) -> Option<UnclaimedLog> {

@@ -123,6 +123,7 @@ impl ReplicaLifecycle {
         let mut topics = self.topics.snapshot();
         for deleted in delta.deleted_topics() {
             lock(&self.flushed_topics).remove(deleted.id);
+            unclaimed.set_aside_deleted(&self.log_dirs, deleted.id);
             if let Some(topic) = topics.remove(deleted.id) {
                 self.delete_topic(&topic);
             }
