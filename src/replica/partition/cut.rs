@@ -107,8 +107,10 @@ fn plan_divergence(log: &Log, offset: Offset, standing: Standing) -> Result<CutP
     let cause = if is_kept { CutCause::Committed } else { CutCause::Unconfirmed };
     if !loses_keys(log, offset, sequel) {
         let cut = cut_end(log, kept_end(log, offset)?, cause);
-        // A mirror's follower stays in the ISR through a cut, and must not lead without what lies below `offset`.
-        let given_up = Some(cut.end_offset()).filter(|end| *end < offset && !standing.is_elected);
+        // A mirror's follower stays in the ISR through a cut, and must not lead without what lies below
+        // `offset`, or with offsets that it has deleted.
+        let is_short = |end: &Offset| *end < offset || log.has_deleted(*end);
+        let given_up = Some(cut.end_offset()).filter(|end| is_short(end) && !standing.is_elected);
         let damaged_from = log.damaged_from().into_iter().chain(given_up).min();
         return Ok(CutPlan { cut, damaged_from });
     }

@@ -13,6 +13,7 @@ use ottla_base::env::Files;
 use ottla_metadata::REPLICATION_FEATURE;
 use ottla_protocol::records::metadata::{
     FeatureLevelRecord, MetadataRecord, PartitionMirror, PartitionRecord, RegisterBrokerRecord,
+    TopicRecord,
 };
 
 const NO_LEADER: i32 = -1;
@@ -86,6 +87,18 @@ async fn the_log_of_a_partition_that_its_topic_has_lost_becomes_a_stray() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_log_that_was_kept_for_an_election_does_not_outlive_its_topic() {
+    let mut node = TestNode::with_files(follower().stop().await);
+    let topic =
+        TopicRecord { name: "t".into(), topic_id: Uuid::from_u128(1), ..Default::default() };
+    node.apply([MetadataRecord::Topic(topic), partition_record(1, 0, NO_LEADER, &[2, 3])]);
+    node.delete_topic(1);
+    // Under `--test`, a topic gets its id back.
+    node.create_topic("t", 1, 1, &[]);
+    assert_eq!(node.partition(0).snapshot().unwrap().end_offset, 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_emptied_log_keeps_its_last_epoch_across_restarts() {
     let mut node = emptied_follower();
     node.replicas.housekeeper.delete_old_segments(0, 0, std::time::Duration::MAX);
@@ -106,7 +119,8 @@ async fn a_log_that_diverges_among_its_deleted_records_starts_anew() {
         node.replicas.log_dirs.write_checkpoints();
         let diverged = Truncation::Diverged { epoch: LeaderEpoch(epoch), end_offset };
         truncate(&node, position(&node), diverged).await;
-        assert_eq!(position(&node).end_offset, 0);
+        let snapshot = node.partition(0).snapshot().unwrap();
+        assert_eq!((snapshot.end_offset, snapshot.is_damaged), (0, true));
         assert_eq!(position(&node_with(node.stop().await, 2, &[2], &[])).end_offset, 0);
     }
 }

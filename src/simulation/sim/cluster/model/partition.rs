@@ -195,8 +195,11 @@ impl PartitionModel {
             let Some(snapshot) = replica.snapshot() else { continue };
             // An elected replica takes what it lacks from the bucket before it leads.
             let awaits_bucket = self.permitted_loss().is_some() && !snapshot.is_leader;
+            // A follower may hear of a mirror's cut after the opening. It then knows that it must not lead.
+            let is_damaged =
+                replica.damage.is_some() || (snapshot.is_damaged && self.unhealed_loss.is_some());
             assert!(
-                snapshot.end_offset >= needed_end || replica.damage.is_some() || awaits_bucket,
+                snapshot.end_offset >= needed_end || is_damaged || awaits_bucket,
                 "broker {id} is in the ISR and lacks committed records\n{self}"
             );
         }
