@@ -114,6 +114,53 @@ fn an_own_producer_goes_on_under_a_new_leader_after_its_records_are_deleted() {
     }
 }
 
+/// A copy that a fail-over has opened, and the last batch of its only producer.
+fn failed_over(disk: &TestDisk) -> (Log, CheckedBatch) {
+    let mut log = disk.create(&disk.open().unwrap());
+    let batch = producer_batch(1, 0, 7, 1, false);
+    assert_eq!(append(&mut log, &copied(&batch, 0, |_| {})), None);
+    log.assign_epoch(OPENING_EPOCH);
+    log.forget_copied_producers(OPENING_EPOCH, |_| true);
+    assert!(log.producers().find_duplicate(&batch.header).is_none());
+    (log, batch)
+}
+
+#[test]
+fn a_producer_that_a_fail_over_has_forgotten_is_known_at_the_next_cut_over() {
+    let histories: [fn(&mut Log); 3] = [
+        |_| {},
+        |log| assert_eq!(append(log, &copied(&producer_batch(1, 0, 8, 1, false), 1, |_| {})), None),
+        |log| {
+            log.roll(NOW).unwrap();
+            let own = producer_batch(2, 0, 0, 1, false);
+            log.append(&own, VerificationGuard::NotRequired, OPENING_EPOCH, NOW, None).unwrap();
+            log.truncate_to(1, NOW).unwrap();
+        },
+    ];
+    let are_known = histories.map(|history| {
+        let disk = TestDisk::new(small_config());
+        let (mut log, batch) = failed_over(&disk);
+        history(&mut log);
+        let next_opening = LeaderEpoch(2_000);
+        log.assign_epoch(next_opening);
+        log.forget_copied_producers(next_opening, |_| false);
+        log.producers().find_duplicate(&batch.header).is_some()
+    });
+    assert_eq!(are_known, [true; 3]);
+}
+
+#[test]
+fn a_forgotten_producer_that_has_written_again_goes_on_from_there() {
+    let disk = TestDisk::new(small_config());
+    let (mut log, _) = failed_over(&disk);
+    for sequence in [20, 21] {
+        let batch = producer_batch(1, 0, sequence, 1, false);
+        log.append(&batch, VerificationGuard::NotRequired, OPENING_EPOCH, NOW, None).unwrap();
+        log.forget_copied_producers(OPENING_EPOCH, |_| true);
+        assert!(log.producers().find_duplicate(&batch.header).is_some());
+    }
+}
+
 #[test]
 fn no_copied_transaction_stays_open_after_a_restart_and_a_cut_to_the_start() {
     let disk = TestDisk::new(small_config());

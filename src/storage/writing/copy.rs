@@ -99,6 +99,8 @@ impl Log {
             self.set_reliance(Reliance::NONE);
         }
         self.store_state()?;
+        // These batches continue the source's producers, whatever this replica has forgotten as a leader.
+        self.producers.recall_forgotten();
         let config = self.config.load();
         while let Some(Ok((header, batch))) = batch::batches(&batches).next() {
             if header.leader_epoch > epoch_max {

@@ -195,6 +195,9 @@ pub struct VerificationEntry {
 pub struct ProducerTable {
     /// The map makes room for eleven values at once, and most logs have a single producer.
     pub(crate) by_id: BTreeMap<ProducerId, Box<ProducerEntry>>,
+    /// What [`Self::forget_copied`] has changed, until the producer's next batch. The next opening of
+    /// the mirror may need it.
+    forgotten: BTreeMap<ProducerId, Box<ProducerEntry>>,
     /// The open transactions, by first offset.
     ongoing: BTreeMap<Offset, ProducerId>,
     /// The completed transactions whose markers are not below the high watermark, by first offset.
@@ -220,6 +223,12 @@ impl ProducerTable {
     /// Iterates in order of producer id.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (ProducerId, &ProducerEntry)> {
         self.by_id.iter().map(|(id, producer)| (*id, &**producer))
+    }
+
+    /// The producers that a snapshot stores, which are the same on a leader as on its followers.
+    pub(crate) fn with_forgotten(&self) -> BTreeMap<ProducerId, &ProducerEntry> {
+        let all = self.by_id.iter().chain(&self.forgotten);
+        all.map(|(id, producer)| (*id, &**producer)).collect()
     }
 
     pub fn with_open_txns(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
@@ -372,6 +381,9 @@ impl ProducerTable {
         }
         let producer_id = header.producer_id;
         let epoch = header.producer_epoch;
+        if !self.forgotten.is_empty() {
+            self.forgotten.remove(&producer_id);
+        }
         let producer =
             self.by_id.entry(producer_id).or_insert_with(|| Box::new(ProducerEntry::new(epoch)));
         if let Some(marker) = marker {
@@ -490,6 +502,7 @@ impl ProducerTable {
     /// verifications of that age.
     pub(crate) fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
         self.by_id.retain(|_, producer| !producer.is_expired(now_ms, expiration_ms));
+        self.forgotten.retain(|_, producer| !producer.is_expired(now_ms, expiration_ms));
         self.verifications.retain(|_, v| now_ms - v.started_ms < expiration_ms);
     }
 
@@ -500,6 +513,7 @@ impl ProducerTable {
         end: CopiedEnd,
         is_forgotten: impl Fn(ProducerId) -> bool,
     ) {
+        self.recall_forgotten();
         self.by_id.retain(|id, producer| {
             if producer.marker_offset < end.offset {
                 producer.coordinator_epoch = NO_COORDINATOR_EPOCH;
@@ -513,11 +527,21 @@ impl ProducerTable {
             let is_last_own =
                 producer.leader_epoch >= end.opening_epoch || (is_transacting && !end.is_exact);
             let last_own = producer.batches().last().filter(|_| is_last_own);
-            producer.forget_batches_below(
-                last_own.map_or(end.offset, |it| it.last_offset.min(end.offset)),
-            );
+            let kept_from = last_own.map_or(end.offset, |it| it.last_offset.min(end.offset));
+            if producer.batches().last().is_some_and(|it| it.last_offset < kept_from) {
+                self.forgotten.insert(*id, producer.clone());
+            }
+            producer.forget_batches_below(kept_from);
             producer.batch_count > 0 || is_transacting
         });
+    }
+
+    /// Undoes [`Self::forget_copied`] for the producers that have not written since.
+    #[inline]
+    pub(super) fn recall_forgotten(&mut self) {
+        if !self.forgotten.is_empty() {
+            self.by_id.append(&mut self.forgotten);
+        }
     }
 
     /// Drops the completed transactions below a new log start offset.
