@@ -3,7 +3,6 @@
 
 use super::Partition;
 use super::follow::{FetchPosition, log_at};
-use super::mirror::copied_epoch_end;
 use super::state::PartitionState;
 use super::transition::Event;
 use super::waiters::PendingWakeups;
@@ -128,7 +127,17 @@ fn kept_end(log: &Log, offset: Offset) -> Result<Offset, DiskError> {
     if offset <= local_start || offset >= log.end_offset() {
         return Ok(offset);
     }
-    Ok(copied_epoch_end(log, offset)?.max(local_start))
+    Ok(gap_start(log, offset)?.max(local_start))
+}
+
+/// Where the gap before `offset` begins, if there is one. The source may have been cut anywhere in it.
+#[cold]
+pub(super) fn gap_start(log: &Log, offset: Offset) -> Result<Offset, DiskError> {
+    match log.batches_end_below(offset) {
+        // The read that comes to those batches has them repaired.
+        Err(error) if error.is_corruption() => Ok(offset),
+        result => result,
+    }
 }
 
 fn loses_keys(log: &Log, offset: Offset, sequel: Sequel) -> bool {
@@ -208,8 +217,14 @@ impl Partition {
             let old_damage = log.damaged_from();
             // The cut stores this before it takes a record.
             log.set_damaged_from(plan.damaged_from);
-            let outcome = log.cut(&plan.cut, now_ms);
-            let outcome = outcome.map_err(|source| TruncationError { dir_index, source })?;
+            let outcome = match log.cut(&plan.cut, now_ms) {
+                Ok(outcome) => outcome,
+                Err(source) => {
+                    // Nobody may see a log that is partly cut, not even until its directory is offline.
+                    self.transition(state, Event::DirFailed, wakeups);
+                    return Err(TruncationError { dir_index, source });
+                }
+            };
             let is_done = matches!(outcome, CutOutcome::Done);
             if is_done || log.end_offset() != position.end_offset {
                 self.follow_cut(state, &plan, position.end_offset, wakeups);

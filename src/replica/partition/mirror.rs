@@ -16,7 +16,7 @@ use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
 use ottla_base::common::{LeaderEpoch, NO_OFFSET, Offset, ProducerId, lock};
 use ottla_base::env::Instant;
 use ottla_base::reached;
-use ottla_storage::{DiskError, Log, Reliance, StorageError};
+use ottla_storage::{Reliance, StorageError};
 
 /// The tool reports every one to five seconds. After this long without it, the lag is unknown.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
@@ -106,17 +106,6 @@ pub(super) fn source_end(state: &PartitionState) -> Option<Offset> {
     match state.mirror() {
         Some(MirrorState::Closed(Some(ToolReport { source_end: Some(end), .. }))) => Some(*end),
         _ => state.role().partition.is_closed().then_some(Offset::MAX),
-    }
-}
-
-/// How far two logs may share a copied epoch whose successor's first batch is at `next_start`. The
-/// source may have been cut anywhere in a gap before that batch, so no record in the gap may stay.
-#[cold]
-pub(super) fn copied_epoch_end(log: &Log, next_start: Offset) -> Result<Offset, DiskError> {
-    match log.batches_end_below(next_start) {
-        // The read that comes to those batches has them repaired.
-        Err(error) if error.is_corruption() => Ok(next_start),
-        result => result,
     }
 }
 

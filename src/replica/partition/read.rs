@@ -6,8 +6,8 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 
 use super::Partition;
+use super::cut::gap_start;
 use super::followers::FollowerProgress;
-use super::mirror::copied_epoch_end;
 use super::purges::CompactionMarks;
 use super::state::{PartitionState, last_stable_offset};
 use super::tickets::{Ticket, Tickets, WatchedOffset};
@@ -480,8 +480,8 @@ fn check_position(
         let (epoch, mut epoch_end) =
             log.end_offset_for_epoch(last_fetched_epoch).ok_or_else(out_of_range)?;
         if epoch < copied_below && epoch_end < end {
-            epoch_end = copied_epoch_end(log, epoch_end)
-                .map_err(|it| ReplicaError::from_read_error(&it))?;
+            epoch_end =
+                gap_start(log, epoch_end).map_err(|it| ReplicaError::from_read_error(&it))?;
         }
         if epoch < last_fetched_epoch || epoch_end < offset {
             return Ok(Some((epoch, epoch_end)));

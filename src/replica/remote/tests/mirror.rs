@@ -4,6 +4,7 @@ use super::backup::setup;
 use super::*;
 use crate::{FollowerStep, MirrorAppendParams, PendingTruncation, Truncation};
 use ottla_base::common::LeaderEpoch;
+use ottla_base::env::FileOp;
 use ottla_config::BucketUse;
 use ottla_protocol::records::metadata::{MetadataRecord, PartitionMirror, RestorePoint};
 
@@ -120,6 +121,22 @@ async fn a_leader_that_is_cut_among_its_evicted_records_needs_no_second_visit_to
     let it = it.restart_after_kill(|_| {});
     assert!(it.node.partition(0).snapshot().unwrap().is_leader);
     assert_eq!(it.settle().await, [0, 5, 5]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_whose_disk_fails_inside_a_cut_serves_nothing_of_what_is_left() {
+    for calls_to_skip in 0..3 {
+        let it = closed(TieredSetup::default().start().await).await;
+        it.copy("abcdefghijk", 11).await;
+        let (partition, truncation) = (it.node.partition(0), Truncation::DivergedAt(5));
+        let position = partition.copy_position().unwrap().end;
+        let progress = partition.truncate(position, &truncation, NOW_MS).unwrap();
+        assert!(!progress.is_done);
+        it.node.replicas.log_dirs.write_checkpoints();
+        it.setup.sim.inject_fault(FileOp::Sync, calls_to_skip, 5);
+        assert!(partition.truncate(position, &truncation, NOW_MS).is_err());
+        assert!(partition.copy_position().is_err());
+    }
 }
 
 /// Cuts only the bucket, as an earlier leader has done of whom this replica has heard nothing.
