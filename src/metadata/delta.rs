@@ -75,6 +75,11 @@ impl MetadataDelta {
         })
     }
 
+    /// The topics of [`Self::changed_partitions`], each once.
+    pub fn topics_with_changed_partitions(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
+        self.topics().partitions.chunk_by(|a, b| a.topic.id == b.topic.id).map(|it| &it[0].topic)
+    }
+
     /// The resources whose overrides changed, including those that no longer have any.
     pub fn changed_configs(&self) -> impl Iterator<Item = &ConfigResource> {
         self.before.configs.diff(&self.after.configs).map(|item| match item {

@@ -21,7 +21,7 @@ use super::directory::{ManagedLogDir, is_assigned_directory};
 use super::shutdown::CleanShutdown;
 use crate::partition::{FutureLog, LogPolicy, PartitionLogs, Refill, SharedLogConfig, Writer};
 use ottla_base::common::{LeaderEpoch, Offset, TopicId, TopicPartition};
-use ottla_metadata::{Image, LOST_DIRECTORY_ID};
+use ottla_metadata::{Image, LOST_DIRECTORY_ID, TopicImage};
 use ottla_protocol::batch::BatchHeader;
 use ottla_storage::{Cut, CutCause, Log};
 
@@ -214,31 +214,34 @@ impl UnclaimedLogs {
         }
     }
 
-    /// Sets aside the logs of known topics that no replica has claimed at startup. They are not
+    /// Sets aside the logs of a new, changed or deleted `topic` that no replica has claimed. They are not
     /// deleted, because the metadata may have lost a reassignment or new partitions in a restore. They
     /// do not stay either, because a later replica would take their records for its own.
-    pub fn set_aside_unassigned(&mut self, log_dirs: &LogDirectories, image: &Image) {
-        self.logs.retain(|name, logs| {
-            let Some(topic) = image.topic(&name.topic) else { return true };
-            // An election may yet need the log, once an operator has assigned it here again.
-            if topic.partition(name.partition).is_some_and(|it| it.leader.is_none()) {
-                return true;
-            }
+    pub fn set_aside_unassigned(
+        &mut self,
+        log_dirs: &LogDirectories,
+        topic: &TopicImage,
+        image: &Image,
+    ) {
+        let [first, last] = [0, i32::MAX].map(|it| TopicPartition::new(topic.name.clone(), it));
+        let current = image.topic(&topic.name).filter(|it| it.id == topic.id);
+        // An election may yet need the log, once an operator has assigned it here again.
+        let awaits_election = |name: &TopicPartition| {
+            current
+                .and_then(|it| it.partition(name.partition))
+                .is_some_and(|it| it.leader.is_none())
+        };
+        let names = self.logs.range(first..=last).map(|(name, _)| name.clone());
+        for name in Vec::from_iter(names.filter(|it| !awaits_election(it))) {
+            let mut logs = self.logs.remove(&name).unwrap_or_default();
             let what = "a log that the metadata does not assign to this broker, as after a \
-                reassignment or a restore,";
+                reassignment, a deletion or a restore,";
             let surplus = logs.extract_if(.., |log| log.topic_id == Some(topic.id));
-            surplus.for_each(|log| log.set_aside(log_dirs, name, what));
-            !logs.is_empty()
-        });
-    }
-
-    /// Sets aside what was kept for an election. Under `--test`, the topic's id can return.
-    pub fn set_aside_deleted(&mut self, log_dirs: &LogDirectories, topic_id: TopicId) {
-        self.logs.retain(|name, logs| {
-            let surplus = logs.extract_if(.., |log| log.topic_id == Some(topic_id));
-            surplus.for_each(|log| log.set_aside(log_dirs, name, "the log of a deleted topic"));
-            !logs.is_empty()
-        });
+            surplus.for_each(|log| log.set_aside(log_dirs, &name, what));
+            if !logs.is_empty() {
+                self.logs.insert(name, logs);
+            }
+        }
     }
 
     /// Includes the remaining logs in the shutdown, which preserves their checkpoint entries.

@@ -99,6 +99,18 @@ async fn a_log_that_was_kept_for_an_election_does_not_outlive_its_topic() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_log_that_was_kept_for_an_election_becomes_a_stray_when_another_wins() {
+    let mut node = TestNode::with_files(follower().stop().await);
+    let topic =
+        TopicRecord { name: "t".into(), topic_id: Uuid::from_u128(1), ..Default::default() };
+    let is_kept = |node: &TestNode| node.env.files.list("/data/t-0".as_ref()).is_ok();
+    node.apply([MetadataRecord::Topic(topic), partition_record(1, 0, NO_LEADER, &[2, 3])]);
+    assert!(is_kept(&node));
+    node.apply([partition_change(1, 0, 2, None)]);
+    assert!(!is_kept(&node));
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_emptied_log_keeps_its_last_epoch_across_restarts() {
     let mut node = emptied_follower();
     node.replicas.housekeeper.delete_old_segments(0, 0, std::time::Duration::MAX);

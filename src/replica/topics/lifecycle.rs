@@ -123,7 +123,6 @@ impl ReplicaLifecycle {
         let mut topics = self.topics.snapshot();
         for deleted in delta.deleted_topics() {
             lock(&self.flushed_topics).remove(deleted.id);
-            unclaimed.set_aside_deleted(&self.log_dirs, deleted.id);
             if let Some(topic) = topics.remove(deleted.id) {
                 self.delete_topic(&topic);
             }
@@ -167,8 +166,10 @@ impl ReplicaLifecycle {
             self.reconfigure_topic(&topic, config);
         }
         self.list_flushed_topics(delta, reconfigured);
+        for topic in delta.deleted_topics().chain(delta.topics_with_changed_partitions()) {
+            unclaimed.set_aside_unassigned(&self.log_dirs, topic, &delta.after);
+        }
         if is_startup {
-            unclaimed.set_aside_unassigned(&self.log_dirs, &delta.after);
             self.follower.cut_damaged_mirrors(self.topics.local_partitions());
         }
         let unclaimed_count = unclaimed.partition_count();
