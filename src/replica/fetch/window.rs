@@ -131,9 +131,9 @@ impl Window {
         let paced_at = latest.sent_at + self.round_trip / UNPACED_RESPONSES as u32;
         let is_overdue = now - oldest.sent_at > REPORT_PATIENCE.max(4 * self.round_trip);
         let is_full = bytes_max <= 0 || sent_bytes >= self.link_bytes.max(LINK_BYTES_MIN);
+        let must_drain = latest.number == LAST_RESPONSE || is_overdue || is_probe_due;
         match self.in_flight.len() {
-            _ if latest.number == LAST_RESPONSE || is_full || is_overdue => Turn::AfterRequest,
-            _ if is_probe_due => Turn::AfterRequest,
+            _ if is_full || must_drain => Turn::AfterRequest,
             RESPONSES_MAX.. => Turn::AfterRequest,
             UNPACED_RESPONSES.. if now < paced_at => Turn::At(paced_at),
             _ => Turn::Now { bytes_max },

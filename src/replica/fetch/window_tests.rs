@@ -85,6 +85,7 @@ impl Link {
         let window = context.ticket.window();
         match window.as_ref().map(|it| it.turn(self.window_bytes, now)) {
             Some(Turn::Now { bytes_max }) => params.max_bytes = bytes_max,
+            Some(Turn::Probe) => replicas.reader.leave_out_records(&mut params),
             Some(turn) => {
                 replicas.reader.record_progress(&params);
                 return Err(turn);
@@ -196,6 +197,25 @@ fn the_window_fills_only_as_far_as_the_link_carries_it() {
 fn a_busy_link_that_has_become_longer_is_not_taken_for_a_narrow_one() {
     let transfers = [1, 500].map(Duration::from_millis);
     assert_eq!(transfers.map(|it| most_in_flight(Some(SHORT_ROUND_TRIP), it)), [10, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_response_that_measures_a_link_has_no_records_and_skips_none() {
+    let mut link = Link::open(LONG).await;
+    let count = 1 + PROBE_BYTES_MAX / batch_bytes() as usize;
+    let (mut number, mut copied, mut empty_count) = (LAST_RESPONSE, Vec::new(), 0);
+    for _ in 0..SLOW_REPORTS_MAX + 3 {
+        link.write(count).await;
+        let end_offset = copied.len() as Offset;
+        let offsets;
+        (number, offsets) = link.report(number, end_offset).await.unwrap();
+        assert_eq!(link.high_watermark(), end_offset);
+        empty_count += usize::from(offsets.is_empty());
+        copied.extend(offsets);
+        link.node.env.clock.sleep(10 * LONG).await;
+    }
+    assert_eq!(empty_count, 1);
+    assert_eq!(copied, Vec::from_iter(0..link.node.partition(0).snapshot().unwrap().end_offset));
 }
 
 #[tokio::test(start_paused = true)]
