@@ -3,6 +3,7 @@
 //! Each of these lets its node exit with an error, and excuses the batches that it takes from the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use super::hosts::SimCluster;
@@ -55,9 +56,14 @@ impl LogInventory {
         self.batches.values().next_back().map_or(0, |(_, batch)| batch.offsets().end)
     }
 
-    fn gapless_end(&self) -> Option<Offset> {
-        let mut ends = self.batches.values().map(|(_, batch)| batch.offsets().end);
-        ends.find(|end| !self.batches.contains_key(end))
+    /// A power loss can undo the deletion of segments, and bring them back without their unflushed
+    /// ends. Returns the offsets that the log then lacks, although it had passed them `before`.
+    fn lost_below(&self, before: &Self) -> Option<Range<Offset>> {
+        let mut end = *self.segments.first()?;
+        while let Some((_, batch)) = self.batches.get(&end) {
+            end = batch.offsets().end;
+        }
+        Some(end..*before.segments.first()?).filter(|it| !it.is_empty())
     }
 }
 
@@ -231,13 +237,10 @@ impl SimCluster {
                     taken.extend(lost.iter().map(|(_, batch)| batch.clone()));
                 }
             } else if cause == Cause::PowerLoss
-                && before.batches.is_empty()
-                && let Some(start) = after.and_then(LogInventory::gapless_end)
-                && let Some(&end) = before.segments.last().filter(|it| start < **it)
+                && let Some(offsets) = after.and_then(|it| it.lost_below(before))
             {
-                // The power loss has undone the deletion of a segment whose end was never flushed.
-                let offsets = start..end;
-                partition.excuse_damage(node, Damage { cause, offsets, refetch_from: start });
+                let refetch_from = offsets.start;
+                partition.excuse_damage(node, Damage { cause, offsets, refetch_from });
             }
         }
     }
