@@ -123,7 +123,8 @@ impl Log {
         self.end_offset_for_epoch(last_closed).map_or(self.end_offset, |(_, end)| end)
     }
 
-    /// Where the records below `offset` end, or else the log's start.
+    /// Where the records below `offset` end, or else the log's start. A batch goes as a whole, so a gap
+    /// before the one that has `offset` counts too.
     ///
     /// # Errors
     /// [`DiskError`] if the headers near `offset` cannot be read.
@@ -131,6 +132,17 @@ impl Log {
         if self.is_never_compacted() {
             return Ok(offset);
         }
+        let Some(last) = self.last_batch_below(offset)? else { return Ok(self.start_offset) };
+        if last.next_offset() > offset && last.base_offset > self.local_start_offset() {
+            let end = self.batches_end_below(last.base_offset)?;
+            return Ok(if end < last.base_offset { end } else { offset });
+        }
+        // A log may start inside a batch, and so may that batch's epoch.
+        Ok(last.next_offset().min(offset).max(self.start_offset))
+    }
+
+    /// The last batch that begins below `offset`.
+    fn last_batch_below(&self, offset: Offset) -> Result<Option<BatchHeader>, DiskError> {
         let view = LogView::new(self);
         view.read(|| {
             for segment in (0..=view.segment_index(offset - 1)).rev().map(|it| view.segment(it)) {
@@ -139,17 +151,16 @@ impl Log {
                     None => self.active.position_before(offset - 1),
                 };
                 let mut headers = HeaderReader::new(segment.file, position, segment.size_bytes)?;
-                let mut end = None;
+                let mut last = None;
                 while let Some((_, header)) = headers.next()?.filter(|it| it.1.base_offset < offset)
                 {
-                    // A log may start inside a batch, and so may that batch's epoch.
-                    end = Some(header.next_offset().min(offset));
+                    last = Some(header);
                 }
-                if let Some(end) = end {
-                    return Ok(end.max(self.start_offset));
+                if last.is_some() {
+                    return Ok(last);
                 }
             }
-            Ok(self.start_offset)
+            Ok(None)
         })
     }
 
