@@ -550,3 +550,16 @@ fn emptied_segments_keep_the_log_start_offset_and_survive_recovery() {
     let (_dir, log) = disk.reopen(Some(7));
     assert_eq!(retained_records(&log), expected);
 }
+
+#[test]
+fn the_last_batch_of_a_producer_that_a_fail_over_has_forgotten_keeps_its_header() {
+    let (_disk, _dir, mut log) = new_log();
+    append(&mut log, &producer_batch(7, 0, false, &[("k", Some("v"))])).unwrap();
+    append(&mut log, &plain_batch(&[("k", Some("newer"))])).unwrap();
+    let opening_epoch = ottla_base::common::LeaderEpoch(1_000);
+    log.assign_epoch(opening_epoch);
+    log.forget_copied_producers(opening_epoch, |_| true);
+    log.roll(NOW).unwrap();
+    run_pass(&mut log, None, NOW);
+    assert!(all_batches(&log).iter().any(|(header, _)| header.producer_id == ProducerId(7)));
+}

@@ -205,7 +205,12 @@ impl LastRecords {
             let last_offset = producer.batches().last().map(|batch| batch.last_offset);
             (producer.epoch, last_offset)
         };
-        Self(log.producers().iter().map(|(id, producer)| (id, last(producer))).collect())
+        Self(
+            log.producers()
+                .iter_with_forgotten()
+                .map(|(id, producer)| (id, last(producer)))
+                .collect(),
+        )
     }
 
     /// Returns whether this header must be retained to preserve its producer's state. The last data

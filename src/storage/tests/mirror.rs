@@ -2,8 +2,8 @@
 
 use crate::Reliance;
 use crate::testing::{NOW, TestDisk, marker, producer_batch, row, small_config};
-use crate::{Log, LogClientError, StorageError};
-use ottla_base::common::{LeaderEpoch, Offset, VerificationGuard};
+use crate::{Log, LogClientError, LogConfig, StorageError};
+use ottla_base::common::{LeaderEpoch, Offset, ProducerId, VerificationGuard};
 use ottla_base::env::{Random, seeds};
 use ottla_protocol::batch::{BatchHeader, CheckedBatch, batches, compute_crc};
 
@@ -115,8 +115,7 @@ fn an_own_producer_goes_on_under_a_new_leader_after_its_records_are_deleted() {
 }
 
 /// A copy that a fail-over has opened, and the last batch of its only producer.
-fn failed_over(disk: &TestDisk) -> (Log, CheckedBatch) {
-    let mut log = disk.create(&disk.open().unwrap());
+fn failed_over(mut log: Log) -> (Log, CheckedBatch) {
     let batch = producer_batch(1, 0, 7, 1, false);
     assert_eq!(append(&mut log, &copied(&batch, 0, |_| {})), None);
     log.assign_epoch(OPENING_EPOCH);
@@ -139,7 +138,7 @@ fn a_producer_that_a_fail_over_has_forgotten_is_known_at_the_next_cut_over() {
     ];
     let are_known = histories.map(|history| {
         let disk = TestDisk::new(small_config());
-        let (mut log, batch) = failed_over(&disk);
+        let (mut log, batch) = failed_over(disk.create(&disk.open().unwrap()));
         history(&mut log);
         let next_opening = LeaderEpoch(2_000);
         log.assign_epoch(next_opening);
@@ -150,9 +149,41 @@ fn a_producer_that_a_fail_over_has_forgotten_is_known_at_the_next_cut_over() {
 }
 
 #[test]
+fn a_forgotten_producer_survives_a_recovery_from_a_mark() {
+    let disk = TestDisk::new(LogConfig { segment_bytes: 1 << 20, ..LogConfig::default() });
+    let dir = disk.open().unwrap();
+    let (mut log, batch) = failed_over(disk.create(&dir));
+    for sequence in 0..1_000 {
+        let own = producer_batch(2, 0, sequence, 1, false);
+        log.append(&own, VerificationGuard::NotRequired, OPENING_EPOCH, NOW, None).unwrap();
+    }
+    log.flush().unwrap();
+    log.store_recovery_mark();
+    dir.write_checkpoints([row(&log)]).unwrap();
+    drop((dir, log));
+    disk.sim.kill();
+    assert!(disk.reopen(None).1.producers().find_duplicate(&batch.header).is_some());
+}
+
+#[test]
+fn a_forgotten_producer_without_batches_keeps_its_epoch() {
+    let disk = TestDisk::new(small_config());
+    let mut log = disk.create(&disk.open().unwrap());
+    // From transaction version 2 on, a marker has the next epoch.
+    let txn = [two_records(0, |_| {}), copied(&marker(1, 1, true, 0), 2, |_| {})];
+    assert_eq!(append(&mut log, &txn.concat()), None);
+    let epochs = [(OPENING_EPOCH, true), (LeaderEpoch(2_000), false)].map(|(epoch, forgets)| {
+        log.assign_epoch(epoch);
+        log.forget_copied_producers(epoch, |_| forgets);
+        log.producers().get(ProducerId(1)).map(|it| it.epoch.0)
+    });
+    assert_eq!(epochs, [None, Some(1)]);
+}
+
+#[test]
 fn a_forgotten_producer_that_has_written_again_goes_on_from_there() {
     let disk = TestDisk::new(small_config());
-    let (mut log, _) = failed_over(&disk);
+    let (mut log, _) = failed_over(disk.create(&disk.open().unwrap()));
     for sequence in [20, 21] {
         let batch = producer_batch(1, 0, sequence, 1, false);
         log.append(&batch, VerificationGuard::NotRequired, OPENING_EPOCH, NOW, None).unwrap();

@@ -102,7 +102,7 @@ impl Log {
     fn derive_snapshot_at(&self, offset: Offset) -> Result<Vec<u8>, DiskError> {
         let mut producers = BTreeMap::new();
         let mut txn_starts = Vec::new();
-        for (id, producer) in self.producers.with_forgotten() {
+        for (id, producer) in self.producers.iter_with_forgotten() {
             producers.extend(producer.before(offset).map(|earlier| (id, earlier)));
             txn_starts.extend(producer.txn_first_offset.map(|first| (id, first)));
         }

@@ -507,7 +507,7 @@ impl Log {
         }
         let offset = self.producers.end_offset;
         let path = self.location.segment_path(offset, FileKind::Snapshot);
-        let content = producer_snapshot::encode(self.producers.with_forgotten().into_iter());
+        let content = producer_snapshot::encode(self.producers.iter_with_forgotten());
         let result = self.dir.fd_cache.open_with_eviction(|| self.dir.files.write(&path, &content));
         result.context("write", &path)?;
         self.producers.snapshot_offset = offset;

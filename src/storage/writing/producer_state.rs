@@ -225,10 +225,12 @@ impl ProducerTable {
         self.by_id.iter().map(|(id, producer)| (*id, &**producer))
     }
 
-    /// The producers that a snapshot stores, which are the same on a leader as on its followers.
-    pub(crate) fn with_forgotten(&self) -> BTreeMap<ProducerId, &ProducerEntry> {
+    /// The producers as a follower has them. Whatever reaches a file is made from these.
+    pub(crate) fn iter_with_forgotten(
+        &self,
+    ) -> impl ExactSizeIterator<Item = (ProducerId, &ProducerEntry)> {
         let all = self.by_id.iter().chain(&self.forgotten);
-        all.map(|(id, producer)| (*id, &**producer)).collect()
+        BTreeMap::from_iter(all.map(|(id, producer)| (*id, &**producer))).into_iter()
     }
 
     pub fn with_open_txns(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
@@ -528,7 +530,8 @@ impl ProducerTable {
                 producer.leader_epoch >= end.opening_epoch || (is_transacting && !end.is_exact);
             let last_own = producer.batches().last().filter(|_| is_last_own);
             let kept_from = last_own.map_or(end.offset, |it| it.last_offset.min(end.offset));
-            if producer.batches().last().is_some_and(|it| it.last_offset < kept_from) {
+            let last = producer.batches().last();
+            if last.map_or(!is_transacting, |it| it.last_offset < kept_from) {
                 self.forgotten.insert(*id, producer.clone());
             }
             producer.forget_batches_below(kept_from);

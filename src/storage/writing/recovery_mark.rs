@@ -43,7 +43,11 @@ impl Log {
             offset_index: active.offset_index.mark(),
             time_index: active.time_index.mark(),
             aborted_txns: active.aborted_txns.to_vec(),
-            producers: self.producers.iter().map(|(id, it)| (id, it.clone())).collect(),
+            producers: self
+                .producers
+                .iter_with_forgotten()
+                .map(|(id, it)| (id, it.clone()))
+                .collect(),
         }));
     }
 
