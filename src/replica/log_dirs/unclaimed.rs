@@ -21,7 +21,7 @@ use super::directory::{ManagedLogDir, is_assigned_directory};
 use super::shutdown::CleanShutdown;
 use crate::partition::{FutureLog, LogPolicy, PartitionLogs, Refill, SharedLogConfig, Writer};
 use ottla_base::common::{LeaderEpoch, Offset, TopicId, TopicPartition};
-use ottla_metadata::{Image, LOST_DIRECTORY_ID, TopicImage};
+use ottla_metadata::{LOST_DIRECTORY_ID, MetadataDelta, TopicImage};
 use ottla_protocol::batch::BatchHeader;
 use ottla_storage::{Cut, CutCause, Log};
 
@@ -219,25 +219,30 @@ impl UnclaimedLogs {
     /// do not stay either, because a later replica would take their records for its own.
     pub fn set_aside_unassigned(
         &mut self,
-        log_dirs: &LogDirectories,
+        log_dirs: &Arc<LogDirectories>,
         topic: &TopicImage,
-        image: &Image,
+        delta: &MetadataDelta,
     ) {
         let [first, last] = [0, i32::MAX].map(|it| TopicPartition::new(topic.name.clone(), it));
-        let current = image.topic(&topic.name).filter(|it| it.id == topic.id);
-        // An election may yet need the log, once an operator has assigned it here again.
-        let awaits_election = |name: &TopicPartition| {
-            current
-                .and_then(|it| it.partition(name.partition))
-                .is_some_and(|it| it.leader.is_none())
+        let current = delta.after.topic(&topic.name).filter(|it| it.id == topic.id);
+        let may_be_needed = |name: &TopicPartition| {
+            current.is_some_and(|topic| match topic.partition(name.partition) {
+                // An election may yet need the log, once an operator has assigned it here again.
+                Some(partition) => partition.leader.is_none(),
+                // A restore writes a large topic in several steps.
+                None => !delta.is_initial(),
+            })
         };
         let names = self.logs.range(first..=last).map(|(name, _)| name.clone());
-        for name in Vec::from_iter(names.filter(|it| !awaits_election(it))) {
+        for name in Vec::from_iter(names.filter(|it| !may_be_needed(it))) {
             let mut logs = self.logs.remove(&name).unwrap_or_default();
             let what = "a log that the metadata does not assign to this broker, as after a \
                 reassignment, a deletion or a restore,";
             let surplus = logs.extract_if(.., |log| log.topic_id == Some(topic.id));
-            surplus.for_each(|log| log.set_aside(log_dirs, &name, what));
+            for log in surplus.filter(|it| !log_dirs.is_offline(it.dir_index)) {
+                let name = name.clone();
+                log_dirs.run_job(log.dir_index, move |dirs| log.set_aside(dirs, &name, what));
+            }
             if !logs.is_empty() {
                 self.logs.insert(name, logs);
             }

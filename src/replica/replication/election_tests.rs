@@ -9,7 +9,7 @@ use crate::Reliance;
 use crate::partition::{LeaderRecords, Truncation};
 use crate::testing::{TestNode, batch, config_record, partition_change, partition_record};
 use ottla_base::common::{LeaderEpoch, TopicId};
-use ottla_base::env::Files;
+use ottla_base::env::{Files, Tasks, Workers};
 use ottla_metadata::REPLICATION_FEATURE;
 use ottla_protocol::records::metadata::{
     FeatureLevelRecord, MetadataRecord, PartitionMirror, PartitionRecord, RegisterBrokerRecord,
@@ -86,12 +86,25 @@ async fn the_log_of_a_partition_that_its_topic_has_lost_becomes_a_stray() {
     assert!(matches!(&entries[..], [entry] if entry.name.ends_with("-stray")));
 }
 
+fn topic_record() -> MetadataRecord {
+    let topic_id = Uuid::from_u128(1);
+    MetadataRecord::Topic(TopicRecord { name: "t".into(), topic_id, ..Default::default() })
+}
+
+/// Starts `node` with a log whose partition has no leader, and is assigned to other brokers.
+fn keep_for_election(mut node: TestNode) -> TestNode {
+    node.apply([topic_record(), partition_record(1, 0, NO_LEADER, &[2, 3])]);
+    assert!(is_kept(&node));
+    node
+}
+
+fn is_kept(node: &TestNode) -> bool {
+    node.env.files.list("/data/t-0".as_ref()).is_ok()
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_log_that_was_kept_for_an_election_does_not_outlive_its_topic() {
-    let mut node = TestNode::with_files(follower().stop().await);
-    let topic =
-        TopicRecord { name: "t".into(), topic_id: Uuid::from_u128(1), ..Default::default() };
-    node.apply([MetadataRecord::Topic(topic), partition_record(1, 0, NO_LEADER, &[2, 3])]);
+    let mut node = keep_for_election(TestNode::with_files(follower().stop().await));
     node.delete_topic(1);
     // Under `--test`, a topic gets its id back.
     node.create_topic("t", 1, 1, &[]);
@@ -100,14 +113,52 @@ async fn a_log_that_was_kept_for_an_election_does_not_outlive_its_topic() {
 
 #[tokio::test(start_paused = true)]
 async fn a_log_that_was_kept_for_an_election_becomes_a_stray_when_another_wins() {
-    let mut node = TestNode::with_files(follower().stop().await);
-    let topic =
-        TopicRecord { name: "t".into(), topic_id: Uuid::from_u128(1), ..Default::default() };
-    let is_kept = |node: &TestNode| node.env.files.list("/data/t-0".as_ref()).is_ok();
-    node.apply([MetadataRecord::Topic(topic), partition_record(1, 0, NO_LEADER, &[2, 3])]);
-    assert!(is_kept(&node));
+    for is_offline in [false, true] {
+        let mut node = keep_for_election(TestNode::with_files(follower().stop().await));
+        if is_offline {
+            node.replicas.log_dirs.take_offline(0, "a test");
+        }
+        node.apply([partition_change(1, 0, 2, None)]);
+        assert_eq!(is_kept(&node), is_offline);
+    }
+}
+
+#[tokio::test]
+async fn the_end_of_an_election_does_not_wait_for_a_stalled_disk() {
+    let tasks = Tasks::current().with_workers(Some(Workers::new(2)));
+    let files = follower().stop().await;
+    let node = TestNode::with_tasks(files, &["/data"], &[], &Default::default(), tasks);
+    let mut node = keep_for_election(node);
+    let (_release, hang) = std::sync::mpsc::channel::<()>();
+    node.replicas.log_dirs.disks.get(0).set_stalled(true);
+    node.replicas.log_dirs.run_job(0, move |_| hang.recv().is_ok());
     node.apply([partition_change(1, 0, 2, None)]);
-    assert!(!is_kept(&node));
+    assert!(is_kept(&node));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_that_is_restored_in_two_steps_keeps_its_logs() {
+    let files = follower().stop().await;
+    files.rename("/data/t-0".as_ref(), "/data/t-1".as_ref()).unwrap();
+    let mut node = TestNode::with_files(files);
+    node.create_topic("other", 9, 1, &[]);
+    node.apply([topic_record(), partition_record(1, 0, NO_LEADER, &[1])]);
+    node.apply([partition_record(1, 1, NO_LEADER, &[1])]);
+    assert_eq!(node.partition(1).snapshot().unwrap().end_offset, 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cut_takes_the_gap_before_its_batch_wherever_it_falls_in_that() {
+    for offset in [5, 6] {
+        let node = node(2, &[1, 2], &[]);
+        let mut wide = batch(&["a", "b", "c"]).to_vec();
+        wide[..8].copy_from_slice(&5_i64.to_be_bytes());
+        wide[12..16].copy_from_slice(&0_i32.to_be_bytes());
+        assert!(replicate(&node, position(&node), &[stored(0, 0), wide.into()], 0));
+        truncate(&node, position(&node), Truncation::DivergedAt(offset)).await;
+        let snapshot = node.partition(0).snapshot().unwrap();
+        assert_eq!((snapshot.end_offset, snapshot.is_damaged), (1, true));
+    }
 }
 
 #[tokio::test(start_paused = true)]

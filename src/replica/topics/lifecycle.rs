@@ -167,7 +167,7 @@ impl ReplicaLifecycle {
         }
         self.list_flushed_topics(delta, reconfigured);
         for topic in delta.deleted_topics().chain(delta.topics_with_changed_partitions()) {
-            unclaimed.set_aside_unassigned(&self.log_dirs, topic, &delta.after);
+            unclaimed.set_aside_unassigned(&self.log_dirs, topic, delta);
         }
         if is_startup {
             self.follower.cut_damaged_mirrors(self.topics.local_partitions());
