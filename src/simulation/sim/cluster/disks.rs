@@ -59,11 +59,14 @@ impl LogInventory {
     /// A power loss can undo the deletion of segments, and bring them back without their unflushed
     /// ends. Returns the offsets that the log then lacks, although it had passed them `before`.
     fn lost_below(&self, before: &Self) -> Option<Range<Offset>> {
-        let mut end = *self.segments.first()?;
-        while let Some((_, batch)) = self.batches.get(&end) {
-            end = batch.offsets().end;
-        }
-        Some(end..*before.segments.first()?).filter(|it| !it.is_empty())
+        let first = *before.segments.first()?;
+        let returned = self.segments.range(..first);
+        let next_bases = returned.clone().skip(1).chain([&first]);
+        returned.zip(next_bases).find_map(|(&base, &next_base)| {
+            let last = self.batches.range(base..next_base).next_back();
+            let end = last.map_or(base, |(_, (_, batch))| batch.offsets().end);
+            (end < next_base).then_some(end..first)
+        })
     }
 }
 
