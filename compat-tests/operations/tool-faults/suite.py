@@ -112,6 +112,14 @@ def a_topic_that_was_created_anew_gets_the_next_line():
         expect(end_offsets(broker, "lines"), [1])
 
 
+def a_slow_coordinator_does_not_use_up_the_duration_of_a_perf_transaction():
+    with KitBroker(topics=["lines:1"]) as broker:
+        broker.kit.inject({"api": "AddPartitionsToTxn"}, delay_ms=10_000)
+        load = ["--num-records", "3", "--throughput", "100", "--record-size", "1", "--transaction-duration-ms", "10000"]
+        tool(broker, "producer-perf-test", "--topic", "lines", *load)
+        expect(len(broker.kit.requests({"api": "EndTxn"})), 1, "transactions")
+
+
 def last_line(broker):
     offset = end_offsets(broker, "lines")[0] - 1
     return tool(broker, "console-consumer", "--topic", "lines", "--partition", "0", "--offset", str(offset), "--max-messages", "1").strip()
@@ -180,6 +188,7 @@ check_each(
         keys_are_placed_by_the_partitions_that_were_added_during_a_pause,
         a_topic_that_was_created_anew_gets_the_next_line,
         the_consumer_joins_a_group_that_knows_only_the_cooperative_assignor,
+        a_slow_coordinator_does_not_use_up_the_duration_of_a_perf_transaction,
     ]
 )
 finish()

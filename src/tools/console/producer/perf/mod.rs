@@ -10,6 +10,7 @@ mod stats;
 
 use std::time::{Duration, Instant};
 
+use ottla_base::common::millis;
 use ottla_protocol::error::ErrorCode;
 
 use super::queue::Stamp;
@@ -102,8 +103,8 @@ impl PerfTest<'_> {
 
     fn run(&mut self, payloads: &mut Payloads, out: &mut Output) -> ToolResult {
         let options = self.options;
-        let transaction_ms = options.transaction_duration_ms.unwrap_or(3000) as u64;
-        let mut transaction_start_us = None;
+        let duration = millis(options.transaction_duration_ms.unwrap_or(3000));
+        let mut transaction_start = None;
         for ordinal in 0..options.num_records {
             self.await_turn(ordinal, out)?;
             let record = payloads.record(ordinal);
@@ -116,11 +117,11 @@ impl PerfTest<'_> {
                 out.warn("The test ends here, since the other records would fail in the same way.");
                 break;
             }
-            if self.producer.sender.transaction.is_some()
-                && (start_us - *transaction_start_us.get_or_insert(start_us)) / 1000
-                    >= transaction_ms
-            {
-                transaction_start_us = None;
+            if self.producer.sender.transaction.is_some() && transaction_start.is_none() {
+                // This waits for the coordinator, while Java's tool would go on making records.
+                self.poll(self.producer.sender.settings.linger, out)?;
+                transaction_start = Some(Instant::now());
+            } else if transaction_start.take_if(|start| now - *start >= duration).is_some() {
                 self.finish_records(out)?;
             } else if now >= self.next_poll {
                 self.poll(self.producer.sender.settings.linger, out)?;
