@@ -284,7 +284,7 @@ scraped! {
     gauge AtMinIsr: "kafka_server_replicamanager_atminisrpartitioncount";
     /// Greatest number of offsets by which a follower is behind a partition that this broker leads.
     gauge FollowerLag["follower"]: "ottla_follower_max_lag";
-    /// Greatest number of offsets by which one of this broker's followers is behind its leader.
+    /// Greatest number of offsets by which one of this broker's followers is behind the high watermark.
     gauge FetcherMaxLag["clientId"]: "kafka_server_replicafetchermanager_maxlag";
     /// Leader partitions that are being reassigned.
     gauge Reassigning: "kafka_server_replicamanager_reassigningpartitions";
