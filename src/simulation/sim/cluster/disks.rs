@@ -57,16 +57,18 @@ impl LogInventory {
     }
 
     /// A power loss can undo the deletion of segments, and bring them back without their unflushed
-    /// ends. Returns the offsets that the log then lacks, although it had passed them `before`.
-    fn lost_below(&self, before: &Self) -> Option<Range<Offset>> {
+    /// batches. Returns the offsets that the log then lacks, although it had passed them `before`.
+    fn lost_below(&self, before: &Self, is_compacted: bool) -> Option<Range<Offset>> {
         let first = *before.segments.first()?;
-        let returned = self.segments.range(..first);
-        let next_bases = returned.clone().skip(1).chain([&first]);
-        returned.zip(next_bases).find_map(|(&base, &next_base)| {
-            let last = self.batches.range(base..next_base).next_back();
-            let end = last.map_or(base, |(_, (_, batch))| batch.offsets().end);
-            (end < next_base).then_some(end..first)
-        })
+        let is_loss = |offset: &Offset| match self.batches.range(offset..).next() {
+            Some((next, _)) if next == offset => false,
+            // Compaction explains a gap inside a segment.
+            Some((_, (segment, _))) if segment <= offset => !is_compacted,
+            _ => true,
+        };
+        let ends = self.batches.values().map(|(_, batch)| batch.offsets().end);
+        let seams = ends.chain(self.segments.iter().copied()).filter(|it| *it < first);
+        Some(seams.filter(is_loss).min()?..first)
     }
 }
 
@@ -240,7 +242,8 @@ impl SimCluster {
                     taken.extend(lost.iter().map(|(_, batch)| batch.clone()));
                 }
             } else if cause == Cause::PowerLoss
-                && let Some(offsets) = after.and_then(|it| it.lost_below(before))
+                && let Some(offsets) =
+                    after.and_then(|it| it.lost_below(before, partition.is_compacted()))
             {
                 let refetch_from = offsets.start;
                 partition.excuse_damage(node, Damage { cause, offsets, refetch_from });
