@@ -251,6 +251,8 @@ impl<'a> Run<'a> {
             self.inject_any(|fault| fault <= Fault::PowerLoss).await;
             self.settle().await;
             self.test_calls.verify(self.cluster).await;
+            // The next round knows nothing of the markers that this fault has taken.
+            self.abort_transactions().await;
         }
     }
 
@@ -261,12 +263,16 @@ impl<'a> Run<'a> {
         self.cluster.model().topics = Default::default();
         self.cluster.model().producer_ids.clear();
         self.create_topics().await;
+        self.abort_transactions().await;
+        self.cluster.observer().records.renew_expectations();
+    }
+
+    async fn abort_transactions(&self) {
         let keys = self.cluster.observer().records.keys();
         for key in keys {
             operator::abort_transactions(&mut self.cluster.insisting_client(), key, &|_| true)
                 .await;
         }
-        self.cluster.observer().records.renew_expectations();
     }
 
     async fn verify_balance(&self) {
