@@ -32,6 +32,8 @@ pub struct ReplicaModel {
     pub stale_from: Option<Offset>,
     /// A restart must not raise this.
     pub last_high_watermark: Option<Offset>,
+    /// It had deleted the records below this when it was last seen, so no cut can take them.
+    last_start_offset: Offset,
     pub damage: Option<Damage>,
     /// Damage below the log's start, which no read meets. A recovery does, until its segment is deleted.
     buried_damage: Option<Damage>,
@@ -108,6 +110,7 @@ impl PartitionModel {
             replica.held_end = 0;
         }
         let known = replica.last_high_watermark.replace(now.high_watermark);
+        let old_start = std::mem::replace(&mut replica.last_start_offset, now.start_offset);
         // A crash may take back the start that had buried it.
         let is_cut = now.end_offset < replica.held_end;
         let is_exposed = |it: &mut Damage| is_cut || now.start_offset <= it.offsets.start;
@@ -144,7 +147,7 @@ impl PartitionModel {
         }
         self.note_late_skip(seen);
         self.check_start(seen);
-        self.check_end(seen, before.map_or(0, |it| it.start_offset));
+        self.check_end(seen, old_start);
         let has_new_isr = before.is_some_and(|it| it.partition_epoch != now.partition_epoch);
         let may_be_repaired = has_new_isr && self.replicas[&node].damage.is_some();
         let is_refreshed = self.end_staleness(seen);
@@ -374,6 +377,8 @@ impl PartitionModel {
         let is_fresh = !now.is_leader
             && self.is_in_newest_epoch(now)
             && now.high_watermark <= self.history.end().max(self.start_max)
+            // A start among the lost records is as stale as they are.
+            && now.start_offset <= from.max(self.start_max)
             && !seen.read(from..Offset::MAX).iter().any(is_lost);
         if is_fresh {
             self.replica_mut(node).stale_from = None;
