@@ -366,7 +366,9 @@ impl SimCluster {
     async fn wait_for_exit(&mut self, nodes: &[NodeId]) {
         self.set_paused(nodes, false);
         let have_exited = |it: &Self| nodes.iter().all(|node| it.status(*node) == NodeStatus::Down);
-        self.wait_until(2 * SHUTDOWN_GRACE, "the nodes exit", have_exited).await;
+        // A stop waits for work that a slow disk still holds up.
+        let limit = 2 * SHUTDOWN_GRACE + self.scheduler.longest_block();
+        self.wait_until(limit, "the nodes exit", have_exited).await;
         self.kill(nodes).await;
     }
 
