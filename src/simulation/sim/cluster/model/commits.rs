@@ -10,6 +10,7 @@ use super::history::{Entry, ExcusedKeys, Outcome};
 use super::partition::PartitionModel;
 use super::replica::Sighting;
 use ottla_base::common::Offset;
+use ottla_storage::Log;
 
 impl PartitionModel {
     pub(super) fn check_leader(&mut self, seen: &Sighting<'_>, has_only_grown: bool) {
@@ -27,12 +28,26 @@ impl PartitionModel {
                 self.fork(shared_end, &format!("the leader {node}"));
             }
             self.holes.extend(hole);
+            self.take_back_evicted(seen.log);
             self.replica_mut(node).stale_from = None;
             self.has_had_incomplete_leader |= self.may_need_excused_keys(seen);
         }
         // Retention may have passed batches in the step that committed them.
         let read = |offsets| read_log(seen.disk, seen.log, offsets);
         self.learn_commits(node, now.high_watermark, read);
+    }
+
+    /// A mirror's leader that has missed a cut brings lost batches back, also those that it has evicted.
+    fn take_back_evicted(&mut self, log: &Log) {
+        while self.registration.mirror.is_some() && log.has_evicted_records() {
+            let end = self.history.end();
+            let is_evicted = |it: &&Batch| {
+                it.offsets().end <= log.local_start_offset()
+                    && log.epoch_for_offset(end) == Some(it.header.leader_epoch)
+            };
+            let Some(batch) = self.discarded_at(end).rfind(is_evicted).cloned() else { return };
+            self.commit(batch);
+        }
     }
 
     /// The records of an open transaction count only once it commits, and a damaged log may get worse.
