@@ -145,7 +145,7 @@ impl PartitionModel {
         if before.is_none() {
             self.learn_early_commits(seen);
         }
-        self.note_late_skip(seen);
+        self.note_return_of_cut_records(seen);
         self.check_start(seen);
         self.check_end(seen, old_start);
         let has_new_isr = before.is_some_and(|it| it.partition_epoch != now.partition_epoch);
@@ -324,12 +324,16 @@ impl PartitionModel {
         (is_outrun && is_behind) || (follows_loss && (is_outrun || may_have_gaps))
     }
 
-    /// A follower may skip to where its leader's segments began before a mirror was cut.
-    fn note_late_skip(&mut self, seen: &Sighting<'_>) {
+    /// A follower may skip to where its leader's segments began before a mirror was cut. A replica that
+    /// is elected after a crash cannot tell the cut from a loss, and downloads the old backup.
+    fn note_return_of_cut_records(&mut self, seen: &Sighting<'_>) {
         let (end, committed_end) = (seen.snapshot.end_offset, self.history.end());
+        let has_old_backup = self.bucket.as_ref().is_some_and(|it| it.is_outdated);
+        let may_download =
+            has_old_backup && self.registration.is_closed() && self.leader() == Some(seen.node);
         if !seen.snapshot.is_leader
             && end > committed_end
-            && seen.log.local_start_offset() == end
+            && (seen.log.local_start_offset() == end || may_download)
             && self.permitted_loss().is_some_and(|it| it.cause == Cause::SourceCut)
             && self.discarded.values().any(|it| it.offsets().end == end)
         {
