@@ -111,7 +111,9 @@ impl PartitionModel {
         }
         let known = replica.last_high_watermark.replace(now.high_watermark);
         let old_start = std::mem::replace(&mut replica.last_start_offset, now.start_offset);
-        // A crash may take back the start that had buried it.
+        // A crash may take back the start that had buried it, and the deletion of its segment.
+        let first_base = seen.log.segment_base_for(0);
+        replica.buried_damage.take_if(|it| earlier.is_none() && it.offsets.end <= first_base);
         let is_cut = now.end_offset < replica.held_end;
         let is_exposed = |it: &mut Damage| is_cut || now.start_offset <= it.offsets.start;
         if earlier.is_none()
@@ -119,8 +121,6 @@ impl PartitionModel {
         {
             self.excuse_damage(node, damage);
         }
-        let first_base = seen.log.segment_base_for(0);
-        self.replica_mut(node).buried_damage.take_if(|it| it.offsets.end <= first_base);
         if let Some(known) = known
             && earlier.is_none()
         {
