@@ -86,6 +86,11 @@ class Cluster:
     def uids(self):
         return [it["metadata"]["uid"] for it in self.pods()]
 
+    def delete_pods(self, *arguments):
+        """Waits by itself, because `kubectl delete` can wait for ever if a pod comes back under its name."""
+        self.release.kubectl("delete", "pods", *arguments, "--wait=false")
+        eventually(lambda: expect([it["metadata"]["name"] for it in self.pods() if "deletionTimestamp" in it["metadata"]], [], "ending pods"))
+
     def expect_ready(self, ids):
         def is_ready(pod):
             conditions = {it["type"]: it["status"] for it in pod["status"].get("conditions", [])}

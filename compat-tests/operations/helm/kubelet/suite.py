@@ -68,11 +68,11 @@ def upgrade_from_0_4_0_and_a_lost_volume_lose_no_record(release):
         expect([set(old_pods) & set(cluster.uids()), release.names("persistentvolumeclaims")], [set(), claims], "old pods and claims")
         old_volume = release.get("pvc/data-ottla-1")["spec"]["volumeName"]
         release.kubectl("delete", "pvc/data-ottla-1", "--wait=false")
-        release.kubectl("delete", "pod/ottla-1")
+        cluster.delete_pods("ottla-1")
         cluster.expect_records(3)
         assert release.get("pvc/data-ottla-1")["spec"]["volumeName"] != old_volume
         cluster.expect_isr("orders", [0, 1, 2])
-        release.kubectl("delete", "pods", "--selector=app.kubernetes.io/name=ottla,app.kubernetes.io/instance=ottla")
+        cluster.delete_pods("--selector=app.kubernetes.io/name=ottla,app.kubernetes.io/instance=ottla")
         cluster.expect_records(3)
 
 
@@ -234,7 +234,7 @@ def repairs_pass_while_no_node_runs(release):
     release.install({**SMALL, "brokers": 4, "resources": {"requests": {"cpu": "1000"}}})
     refuses("cannot be retired", release.upgrade, brokers=3)
     release.upgrade(**SMALL)
-    release.kubectl("delete", "pods", "--selector=app.kubernetes.io/name=ottla")
+    cluster.delete_pods("--selector=app.kubernetes.io/name=ottla")
     cluster.await_brokers(4)
     cluster.fill(SOLE_REPLICAS)
     # The fifth broker gets no volume, so it never starts.
