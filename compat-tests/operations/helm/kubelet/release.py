@@ -89,7 +89,7 @@ class Cluster:
     def delete_pods(self, *arguments):
         """Waits by itself, because `kubectl delete` can wait for ever if a pod comes back under its name."""
         self.release.kubectl("delete", "pods", *arguments, "--wait=false")
-        eventually(lambda: expect([it["metadata"]["name"] for it in self.pods() if "deletionTimestamp" in it["metadata"]], [], "ending pods"))
+        eventually(lambda: expect(sum("deletionTimestamp" in it["metadata"] for it in self.pods()), 0, "ending pods"))
 
     def expect_ready(self, ids):
         def is_ready(pod):
