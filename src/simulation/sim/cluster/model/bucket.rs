@@ -162,11 +162,11 @@ impl PartitionModel {
         let is_judged = |it: &Batch| !is_cut || it.offsets().end > self.start_max;
         let is_own = |it: &Batch| is_judged(it) && !self.history.contains(it, self.is_compacted());
         let own = batches.iter().position(is_own);
-        // An upload of an earlier leader, or one that only adds to a backup, may land after the cut.
+        // An upload of an earlier leader, or one that was under way, may land after the cut.
         let is_added = own.is_some_and(|it| batches[it].header.base_offset >= before.end_offset);
         let was_cut = self.losses.last().is_some_and(|it| it.cause == Cause::SourceCut);
         let is_late = is_added && was_cut && cut.is_some() && !copy.manifest.is_tiered();
-        if (is_cut && own.is_some() && is_deposed) || (!is_cut && is_late) {
+        if (is_cut && own.is_some() && is_deposed) || is_late {
             self.bucket = Some(BucketCopy { is_outdated: true, ..copy });
             return;
         }
