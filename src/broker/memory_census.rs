@@ -32,7 +32,7 @@ impl Broker {
             replicas += 1;
             // A log that is offline holds nothing.
             let _ = partition.with_log(|log| {
-                producers += log.producers().iter().len();
+                producers += log.producers().entry_count();
                 segments += log.segments().len();
             });
         }

@@ -16,12 +16,13 @@ const ENTRY_BYTES: usize = 46;
 
 /// Encodes a snapshot. As in Kafka, it stores only the last batch of each producer.
 pub(crate) fn encode<'a>(
-    producers: impl ExactSizeIterator<Item = (ProducerId, &'a ProducerEntry)>,
+    producers: impl Iterator<Item = (ProducerId, &'a ProducerEntry)>,
 ) -> Vec<u8> {
-    let mut out = Vec::with_capacity(PREFIX_BYTES + 4 + producers.len() * ENTRY_BYTES);
+    let entries_start = PREFIX_BYTES + 4;
+    let count_max = producers.size_hint().1.unwrap_or(0);
+    let mut out = Vec::with_capacity(entries_start + count_max * ENTRY_BYTES);
     out.put_i16(VERSION);
-    out.put_u32(0);
-    out.put_i32(producers.len() as i32);
+    out.resize(entries_start, 0);
     for (id, producer) in producers {
         let last = producer.batches().last().copied();
         let last = last.unwrap_or(BatchMetadata {
@@ -38,6 +39,8 @@ pub(crate) fn encode<'a>(
         out.put_i32(producer.coordinator_epoch);
         out.put_i64(producer.txn_first_offset.unwrap_or(NO_OFFSET));
     }
+    let count = (out.len() - entries_start) / ENTRY_BYTES;
+    out[PREFIX_BYTES..entries_start].copy_from_slice(&(count as i32).to_be_bytes());
     let crc = crc32c::crc32c(&out[PREFIX_BYTES..]);
     out[2..PREFIX_BYTES].copy_from_slice(&crc.to_be_bytes());
     out

@@ -225,12 +225,15 @@ impl ProducerTable {
         self.by_id.iter().map(|(id, producer)| (*id, &**producer))
     }
 
-    /// The producers as a follower has them. Whatever reaches a file is made from these.
-    pub(crate) fn iter_with_forgotten(
-        &self,
-    ) -> impl ExactSizeIterator<Item = (ProducerId, &ProducerEntry)> {
-        let all = self.by_id.iter().chain(&self.forgotten);
-        BTreeMap::from_iter(all.map(|(id, producer)| (*id, &**producer))).into_iter()
+    /// The producers as a follower has them, in no order. Whatever reaches a file is made from these.
+    pub(crate) fn iter_with_forgotten(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
+        let unchanged = self.by_id.iter().filter(|(id, _)| !self.forgotten.contains_key(id));
+        unchanged.chain(&self.forgotten).map(|(id, producer)| (*id, &**producer))
+    }
+
+    /// How many entries take memory, the forgotten ones included.
+    pub fn entry_count(&self) -> usize {
+        self.by_id.len() + self.forgotten.len()
     }
 
     pub fn with_open_txns(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
