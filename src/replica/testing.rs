@@ -381,6 +381,11 @@ impl TieredNode {
     }
 }
 
+/// The record that creates the topic `t`, with the id 1 and no partitions.
+pub fn topic_record() -> MetadataRecord {
+    topic_records("t", 1, 0, &[]).remove(0)
+}
+
 fn topic_records(
     name: &str,
     id: u128,

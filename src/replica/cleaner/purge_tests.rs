@@ -8,7 +8,7 @@ use crate::{FollowerStep, LeaderRecords, PendingTruncation, Reliance, Truncation
 use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TxnEnd};
 use ottla_base::env::Files;
 use ottla_protocol::batch::{BatchBuilder, BatchProducer, batches, records};
-use ottla_protocol::records::metadata::{MetadataRecord, PartitionMirror, TopicRecord};
+use ottla_protocol::records::metadata::{MetadataRecord, PartitionMirror};
 
 const UNCHANGED: i32 = -2;
 /// What the leader says with any gap.
@@ -18,10 +18,8 @@ const DIRS: [&str; 2] = ["/a", "/b"];
 /// Broker 1 with a replica of the compacted partition `t-0`, whose replicas are 1, 2 and 3.
 fn start(files: Files, dirs: &[&str], leader: i32, isr: &[i32]) -> TestNode {
     let mut node = TestNode::with_dirs(files, dirs);
-    let topic =
-        TopicRecord { name: "t".into(), topic_id: uuid::Uuid::from_u128(1), ..Default::default() };
     node.apply([
-        MetadataRecord::Topic(topic),
+        topic_record(),
         config_record("t", "cleanup.policy", Some("compact")),
         config_record("t", "delete.retention.ms", Some("0")),
         config_record("t", "min.cleanable.dirty.ratio", Some("0")),

@@ -1,12 +1,9 @@
 //! Broker 1 leads twenty partitions, and the test fetches them as broker 2 or as a consumer.
 
-use uuid::Uuid;
-
 use super::*;
 use crate::fetch::{FetchParams, FetchSessionParams, Receipt};
-use crate::testing::{TestNode, batch, partition_change, partition_record};
+use crate::testing::{TestNode, batch, partition_change, partition_record, topic_record};
 use ottla_base::common::BrokerId;
-use ottla_protocol::records::metadata::{MetadataRecord, TopicRecord};
 
 const PARTITIONS: i32 = 20;
 const MAX_WAIT: Duration = Duration::from_millis(500);
@@ -106,10 +103,8 @@ async fn parked(session: Session, replicas: &[i32]) -> (TestNode, Session) {
 
 async fn opened(mut session: Session, replicas: &[i32]) -> (TestNode, Session) {
     let mut node = TestNode::new();
-    let topic =
-        TopicRecord { name: "t".into(), topic_id: Uuid::from_u128(1), ..Default::default() };
     let partitions = (0..PARTITIONS).map(|index| partition_record(1, index, 1, replicas));
-    node.apply([MetadataRecord::Topic(topic)].into_iter().chain(partitions));
+    node.apply([topic_record()].into_iter().chain(partitions));
     session.fetch(&node, &Vec::from_iter((0..PARTITIONS).map(|index| (index, 0)))).await;
     (node, session)
 }

@@ -1,12 +1,9 @@
 //! Broker 1 leads, and the test is its follower 2 at the other end of a link.
 
-use uuid::Uuid;
-
 use super::*;
 use crate::fetch::{FetchParams, FetchSessionParams};
 use crate::partition::FetchReader;
-use crate::testing::{TestNode, batch, partition_record};
-use ottla_protocol::records::metadata::{MetadataRecord, TopicRecord};
+use crate::testing::{TestNode, batch, partition_record, topic_record};
 
 const LONG: Duration = Duration::from_millis(32);
 
@@ -25,9 +22,7 @@ impl Link {
     /// The leader has measured the `round_trip`, and has no response in flight but the empty one numbered 0.
     async fn open(round_trip: Duration) -> Self {
         let mut node = TestNode::new();
-        let topic =
-            TopicRecord { name: "t".into(), topic_id: Uuid::from_u128(1), ..Default::default() };
-        node.apply([MetadataRecord::Topic(topic), partition_record(1, 0, 1, &[1, 2])]);
+        node.apply([topic_record(), partition_record(1, 0, 1, &[1, 2])]);
         let mut link =
             Self { node, session_id: 0, epoch: 0, window_bytes: 1 << 20, partition_bytes: 1 << 20 };
         for _ in 0..2 {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::moves::MoveProgress;
-use super::tests::{commit_assignments, topic_record, values};
+use super::tests::{commit_assignments, values};
 use crate::testing::*;
 use crate::{FollowerStep, PendingTruncation, Reliance, Truncation};
 use ottla_base::common::TopicPartition;

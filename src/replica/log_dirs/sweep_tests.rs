@@ -4,7 +4,7 @@
 use uuid::Uuid;
 
 use super::moves::MoveProgress;
-use super::tests::{commit_assignments, first_partition_record, topic_record, values};
+use super::tests::{commit_assignments, first_partition_record, values};
 use crate::testing::*;
 use ottla_base::common::TopicPartition;
 use ottla_base::env::fault_sweep::{Ending, sweep_faults};

@@ -422,16 +422,6 @@ async fn the_mover_looks_again_at_a_sole_replica_that_gets_a_second_one() {
     assert_eq!(is_woken(&node), Some(()));
 }
 
-pub(super) fn topic_record() -> MetadataRecord {
-    let topic_id = Uuid::from_u128(1);
-    let record = ottla_protocol::records::metadata::TopicRecord {
-        name: "t".into(),
-        topic_id,
-        ..Default::default()
-    };
-    MetadataRecord::Topic(record)
-}
-
 pub(super) fn first_partition_record() -> MetadataRecord {
     partition_record(1, 0, 1, &[1])
 }

@@ -5,17 +5,15 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use uuid::Uuid;
 
 use super::{PATIENCE, RepairFetchCallback, ReplicaRecords};
 use crate::error::ReplicaError;
 use crate::fetch::FetchParams;
 use crate::partition::FetchReader;
 use crate::testing::{
-    TestNode, batch, config_record, error_label, partition_change, partition_record,
+    TestNode, batch, config_record, error_label, partition_change, partition_record, topic_record,
 };
 use ottla_base::common::Offset;
-use ottla_protocol::records::metadata::{MetadataRecord, TopicRecord};
 
 const SEGMENT: &str = "/data/t-0/00000000000000000000.log";
 const SECOND: Duration = Duration::from_secs(1);
@@ -31,9 +29,7 @@ impl Leader {
     /// Three records, of which the second is corrupt, and `committed` are committed.
     async fn new(replicas: &[i32], committed: Offset) -> Self {
         let mut node = TestNode::new();
-        let topic =
-            TopicRecord { name: "t".into(), topic_id: Uuid::from_u128(1), ..Default::default() };
-        node.apply([MetadataRecord::Topic(topic), partition_record(1, 0, 1, replicas)]);
+        node.apply([topic_record(), partition_record(1, 0, 1, replicas)]);
         for _ in 0..3 {
             let params = node.produce_params(1, vec![(0, batch(&["v"]))]);
             node.replicas.writer.produce(params).await.wait().await;

@@ -7,13 +7,14 @@ use super::tests::{
 };
 use crate::Reliance;
 use crate::partition::{LeaderRecords, Truncation};
-use crate::testing::{TestNode, batch, config_record, partition_change, partition_record};
+use crate::testing::{
+    TestNode, batch, config_record, partition_change, partition_record, topic_record,
+};
 use ottla_base::common::{LeaderEpoch, TopicId};
 use ottla_base::env::{Files, Tasks, Workers};
 use ottla_metadata::REPLICATION_FEATURE;
 use ottla_protocol::records::metadata::{
     FeatureLevelRecord, MetadataRecord, PartitionMirror, PartitionRecord, RegisterBrokerRecord,
-    TopicRecord,
 };
 
 const NO_LEADER: i32 = -1;
@@ -84,11 +85,6 @@ async fn the_log_of_a_partition_that_its_topic_has_lost_becomes_a_stray() {
     let mut entries = files.list("/data".as_ref()).unwrap();
     entries.retain(|entry| entry.name.starts_with("t-1"));
     assert!(matches!(&entries[..], [entry] if entry.name.ends_with("-stray")));
-}
-
-fn topic_record() -> MetadataRecord {
-    let topic_id = Uuid::from_u128(1);
-    MetadataRecord::Topic(TopicRecord { name: "t".into(), topic_id, ..Default::default() })
 }
 
 /// Starts `node` with a log whose partition has no leader, and is assigned to other brokers.

@@ -16,11 +16,11 @@ use crate::partition::{
 use crate::produce::PartitionAppendResult;
 use crate::testing::{
     BROKER_EPOCH, NOW_MS, TestNode, batch, config_record, idempotent_batch, partition_change,
-    partition_record, summarize,
+    partition_record, summarize, topic_record,
 };
 use ottla_base::common::{BrokerId, LeaderEpoch, Offset};
 use ottla_base::env::{Files, Instant};
-use ottla_protocol::records::metadata::{MetadataRecord, PartitionChangeRecord, TopicRecord};
+use ottla_protocol::records::metadata::{MetadataRecord, PartitionChangeRecord};
 
 pub(super) const UNCHANGED: i32 = -2;
 
@@ -40,10 +40,7 @@ pub(super) fn add_replica(
     isr: &[i32],
     configs: &[(&str, &str)],
 ) -> TestNode {
-    let topic =
-        TopicRecord { name: "t".into(), topic_id: Uuid::from_u128(1), ..Default::default() };
-    let mut records =
-        vec![MetadataRecord::Topic(topic), partition_record(1, 0, leader, &[1, 2, 3])];
+    let mut records = vec![topic_record(), partition_record(1, 0, leader, &[1, 2, 3])];
     records.extend(configs.iter().map(|(key, value)| config_record("t", key, Some(value))));
     records.push(partition_change(1, 0, UNCHANGED, Some(isr)));
     node.apply(records);
