@@ -286,6 +286,8 @@ pub struct LogClaim<'a> {
     /// A reassignment is adding the replica.
     pub is_adding: bool,
     pub is_restored: bool,
+    /// The partition has just been created, so a log of its name is of one that a restore has lost.
+    pub is_created: bool,
     /// See [`ottla_metadata::PartitionRegistration::restart_epoch`].
     pub has_restarted: bool,
     pub epoch_floor: LeaderEpoch,
@@ -408,6 +410,7 @@ impl LogClaim<'_> {
         let is_this_topic = |log: &UnclaimedLog| {
             let is_other_copy = log.log.copy_id().is_some_and(|id| Some(id) < self.policy.copy_id);
             !is_other_copy
+                && !self.is_created
                 && log.topic_id.map_or(self.is_startup, |id| id.is_near_match(self.topic_id))
         };
         // The stale logs belong to a topic of the same name that was deleted during downtime.

@@ -132,15 +132,33 @@ async fn the_end_of_an_election_does_not_wait_for_a_stalled_disk() {
     assert!(is_kept(&node));
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_topic_that_is_restored_in_two_steps_keeps_its_logs() {
+/// A running node with a log of `t-1`, to which a restore has so far given only `t-0`.
+async fn with_first_partition_restored() -> TestNode {
     let files = follower().stop().await;
     files.rename("/data/t-0".as_ref(), "/data/t-1".as_ref()).unwrap();
     let mut node = TestNode::with_files(files);
     node.create_topic("other", 9, 1, &[]);
     node.apply([topic_record(), partition_record(1, 0, NO_LEADER, &[1])]);
-    node.apply([partition_record(1, 1, NO_LEADER, &[1])]);
+    node
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_that_is_restored_in_two_steps_keeps_its_logs() {
+    let mut node = with_first_partition_restored().await;
+    let mut restored = partition_record(1, 1, NO_LEADER, &[1]);
+    if let MetadataRecord::Partition(it) = &mut restored {
+        it.restore_point.push(Default::default());
+    }
+    node.apply([restored]);
     assert_eq!(node.partition(1).snapshot().unwrap().end_offset, 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_partition_does_not_adopt_the_log_of_one_that_a_restore_has_lost() {
+    let mut node = with_first_partition_restored().await;
+    node.apply([partition_record(1, 1, 1, &[1])]);
+    let replica = node.partition(1).snapshot().unwrap();
+    assert_eq!((replica.end_offset, replica.is_leader), (0, true));
 }
 
 #[tokio::test(start_paused = true)]

@@ -494,6 +494,10 @@ impl ReplicaLifecycle {
             policy: LogPolicy::new(&topic.config(), change.after),
             is_adding: change.after.adding_replicas.contains(&self.broker_id),
             is_restored: change.after.restore_point.is_some(),
+            is_created: !delta.is_initial()
+                && change.after.partition_epoch == 0
+                && change.after.restore_point.is_none()
+                && delta.before.topics().by_id(topic.id).is_some(),
             has_other_leader: change.after.leader.is_some_and(|id| id != self.broker_id),
         }
     }
