@@ -162,6 +162,23 @@ fn cut_end(log: &Log, offset: Offset, cause: CutCause) -> Cut {
     Cut::End { offset: if is_evicted { offset.min(log.start_offset()) } else { offset }, cause }
 }
 
+/// A mirror's backup keeps the records that are cut until it is replaced, so the log notes that they were
+/// not lost. Without room for that, a crash may bring them back as if the cut had not been made.
+fn cut_log(
+    log: &mut Log,
+    plan: &CutPlan,
+    is_backed_up_mirror: bool,
+    now_ms: i64,
+) -> Result<CutOutcome, DiskError> {
+    let outcome = log.cut(&plan.cut, now_ms)?;
+    let is_divergence = matches!(plan.cut, Cut::End { cause, .. } if cause != CutCause::Refetch);
+    if is_backed_up_mirror && is_divergence && matches!(outcome, CutOutcome::Done) {
+        log.note_cut_to_source(now_ms)
+            .or_else(|it| if it.is_transient() { Ok(()) } else { Err(it) })?;
+    }
+    Ok(outcome)
+}
+
 impl Partition {
     /// From where an elected replica gives up its records for a divergence, whether they are evicted or not.
     /// Returns `None` for any other `truncation`, or if the replica has left `position`.
@@ -217,7 +234,8 @@ impl Partition {
             let old_damage = log.damaged_from();
             // The cut stores this before it takes a record.
             log.set_damaged_from(plan.damaged_from);
-            let outcome = match log.cut(&plan.cut, now_ms) {
+            let is_backed_up_mirror = standing.is_closed && self.config().bucket_mode().has_copy();
+            let outcome = match cut_log(log, &plan, is_backed_up_mirror, now_ms) {
                 Ok(outcome) => outcome,
                 Err(source) => {
                     // Nobody may see a log that is partly cut, not even until its directory is offline.

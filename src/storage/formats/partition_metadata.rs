@@ -14,10 +14,12 @@ const CHECKSUM_KEY: &str = " crc32c=";
 /// Nearly all logs keep this line for life, so it is neither formatted nor parsed for each of them.
 const NEW_LOG_LINE: &str = "\nottla_compacted: never dirty_from=0000000000000000000 \
     purged_below=0000000000000000000 damaged_from=-000000000000000001 crc32c=3740b400\n";
-/// Only a log with gaps has this last line. If it is absent, torn or corrupt, a startup assumes the worst.
+/// Only a log with gaps has this line. If it is absent, torn or corrupt, a startup assumes the worst.
 const RELIANCE_KEY: &str = "relied_on: ";
 /// Only a mirror has this line. If it is torn or corrupt, it counts as absent.
 const COPY_KEY: &str = "copy_id: ";
+/// Only a mirror that was cut has this line, after all others. If it is torn or corrupt, it counts as absent.
+const CUT_KEY: &str = "cut_to_source_ms: ";
 /// Only a tiered log has this line, before that of a mirror. It may be torn only before anything is evicted.
 const TIERED_KEY: &str = "tiered: ";
 const TIERED_LINE_BYTES: usize = 112;
@@ -38,6 +40,8 @@ pub(crate) struct LogState {
     /// Which of the mirrors with this topic id the log belongs to.
     pub copy_id: Option<i64>,
     pub history: Option<History>,
+    /// The time in the label of a mirror's last cut. See [`crate::Log::is_cut_to_source`].
+    pub source_cut_ms: Option<i64>,
 }
 
 /// The records of a tiered log that have been evicted. There are none unless the start is below the end.
@@ -133,8 +137,9 @@ impl LogState {
         );
         let mut file = format!("{}\n{}", encode_partition_metadata(topic_id), with_checksum(&line));
         file.extend(self.history.map(History::to_line));
-        file.extend(self.copy_id.map(|id| with_checksum(&format!("{COPY_KEY}{id:019}"))));
+        file.extend(self.copy_id.map(|id| number_line(COPY_KEY, id)));
         file.extend(self.reliance.map(reliance_line));
+        file.extend(self.source_cut_ms.map(|ms| number_line(CUT_KEY, ms)));
         file
     }
 
@@ -148,8 +153,9 @@ impl LogState {
         match Self::parse(line).filter(|_| !has_corrupt_history(file)) {
             Some(state) => StateLine::Intact(Self {
                 reliance: parse_reliance(file),
-                copy_id: parse_copy_id(file),
+                copy_id: parse_number_line(file, COPY_KEY),
                 history: History::parse(file),
+                source_cut_ms: parse_number_line(file, CUT_KEY),
                 ..state
             }),
             None if file.trim_end_matches('\0').len() >= FILE_BYTES => StateLine::Corrupt,
@@ -170,8 +176,12 @@ impl LogState {
     }
 }
 
-fn parse_copy_id(file: &str) -> Option<i64> {
-    without_checksum(&file[file.find(COPY_KEY)?..])?.strip_prefix(COPY_KEY)?.parse().ok()
+fn number_line(key: &str, number: i64) -> String {
+    with_checksum(&format!("{key}{number:019}"))
+}
+
+fn parse_number_line(file: &str, key: &str) -> Option<i64> {
+    without_checksum(&file[file.find(key)?..])?.strip_prefix(key)?.parse().ok()
 }
 
 fn reliance_line(reliance: Reliance) -> String {
@@ -271,6 +281,7 @@ mod tests {
             let state = LogState {
                 reliance: (lines & 4 > 0).then_some(Reliance { until: 9, epoch }),
                 copy_id: (lines & 2 > 0).then_some(5),
+                source_cut_ms: (lines & 2 > 0).then_some(6),
                 history: (lines & 1 > 0).then_some(history),
                 ..LogState::default()
             };

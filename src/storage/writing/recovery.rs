@@ -59,8 +59,11 @@ impl LogLoader {
         log.durability.begin_recovery(recovery_point);
         self.scan_segments(log, &base_offsets, listing.snapshots, has_epochs)?;
         // The startup that has made such a cut may have ended before it could act on it.
-        log.findings.has_cut_torn_write |=
-            log.set_aside.iter().any(|it| it.base_offset >= log.end_offset);
+        let source_cut_ms = self.state_file.state().source_cut_ms;
+        log.findings.has_cut_torn_write |= log.set_aside.iter().any(|it| {
+            let is_deliberate = it.label.time_ms().is_some_and(|ms| Some(ms) <= source_cut_ms);
+            it.base_offset >= log.end_offset && !is_deliberate
+        });
         log.durability.complete_recovery(log.end_offset);
         Ok(())
     }

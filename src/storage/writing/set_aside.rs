@@ -59,7 +59,7 @@ impl CutLabel {
         }
     }
 
-    fn time_ms(self) -> Option<i64> {
+    pub(super) fn time_ms(self) -> Option<i64> {
         match self {
             Self::Refetch { .. } => None,
             Self::Committed { time_ms } | Self::Unconfirmed { time_ms } => Some(time_ms),

@@ -6,7 +6,9 @@ use crate::{FollowerStep, MirrorAppendParams, PendingTruncation, Truncation};
 use ottla_base::common::LeaderEpoch;
 use ottla_base::env::FileOp;
 use ottla_config::BucketUse;
-use ottla_protocol::records::metadata::{MetadataRecord, PartitionMirror, RestorePoint};
+use ottla_protocol::records::metadata::{
+    MetadataRecord, PartitionMirror, RegisterBrokerRecord, RestorePoint,
+};
 
 fn closed_role(leader_epoch: i32, restore_point: Option<RestorePoint>) -> MetadataRecord {
     let mut record = partition_record(1, 0, 1, &[1]);
@@ -322,4 +324,27 @@ async fn a_restored_mirror_has_its_records_and_leaves_its_transactions_to_the_so
     assert_eq!(it.settle().await[2], 3);
     it.copy_batch(marker(7, true), 4).await;
     assert_eq!(it.read(0).await, "abt\0");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crash_after_the_opening_brings_no_cut_records_back_from_the_backup() {
+    let mut setup = setup("delete");
+    let brokers = [1, 2].map(|broker_id| RegisterBrokerRecord { broker_id, ..Default::default() });
+    setup.records.extend(brokers.map(Into::into));
+    let mut it = closed(setup.start().await).await;
+    it.copy("abcde", 5).await;
+    assert_eq!(it.in_bucket().await, 0..5);
+    it.set_down(true);
+    assert_eq!(it.cut_at(3).await, 3);
+    let mut opened = partition_record(1, 0, 1, &[1]);
+    if let MetadataRecord::Partition(it) = &mut opened {
+        (it.leader_epoch, it.partition_epoch) = (3, 3);
+        it.mirror.push(PartitionMirror { opening_epoch: 3, ..Default::default() });
+    }
+    it.node.apply([opened.clone()]);
+    it.setup.records.push(opened);
+    let it = it.restart_after_kill(|_| {});
+    it.set_down(false);
+    it.settle().await;
+    assert_eq!([it.read(0).await, it.read_bucket().await], ["abc", "abc"]);
 }
