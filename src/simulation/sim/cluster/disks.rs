@@ -241,7 +241,8 @@ impl SimCluster {
                     let taken = &mut partition.replicas.entry(node).or_default().taken;
                     taken.extend(lost.iter().map(|(_, batch)| batch.clone()));
                 }
-            } else if cause == Cause::PowerLoss
+            }
+            if cause == Cause::PowerLoss
                 && let Some(offsets) =
                     after.and_then(|it| it.lost_below(before, partition.is_compacted()))
             {

@@ -1,6 +1,7 @@
 //! The bucket's copy of a partition. It has only committed records, keeps them, and is whole by
 //! itself: each key has the value that it had where the copy ends.
 
+use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -10,7 +11,7 @@ use super::batch::Batch;
 use super::excuses::Cause;
 use super::history::Outcome;
 use super::partition::PartitionModel;
-use ottla_base::common::{Offset, TopicId};
+use ottla_base::common::{LeaderEpoch, Offset, TopicId};
 use ottla_config::Moment;
 use ottla_metadata::SHARE_TOPIC;
 use ottla_remote::{Bucket, Entry, Manifest, SimStore};
@@ -122,6 +123,27 @@ impl PartitionModel {
         uncut_end
     }
 
+    /// An elected replica cannot tell a mirror's cut from a loss, so it continues its log with the old
+    /// backup, unless it has other records in their place.
+    fn wins_election(&self, copy: &BucketCopy) -> bool {
+        let Some(elected) = self.leader().and_then(|it| self.replicas.get(&it)) else {
+            return false;
+        };
+        let stamp_epoch = LeaderEpoch(copy.manifest.stamp.leader_epoch);
+        let has_stamped =
+            elected.snapshot().is_some_and(|it| !it.is_leader && it.leader_epoch == stamp_epoch);
+        let is_replaced = |it: &Batch| {
+            it.offsets().end > self.start_max
+                && it.offsets().start.max(self.start_max) < elected.held_end
+                && !self.history.contains(it, self.is_compacted())
+        };
+        // The sole replica of an open topic needs no election, unless a fault has touched its disk.
+        let may_be_short = self.registration.is_closed()
+            || self.registration.replicas.len() > 1
+            || elected.damage.is_some();
+        has_stamped && may_be_short && !copy.batches().any(is_replaced)
+    }
+
     pub(super) fn check_bucket(&mut self, copy: BucketCopy, wall_ms: i64) {
         let Manifest { start_offset, end_offset, version, stamp, .. } = copy.manifest;
         tracing::debug!(self.name, start_offset, end_offset, ?stamp, "manifest");
@@ -134,7 +156,8 @@ impl PartitionModel {
             self.excuse_start(start_offset);
         }
         self.bucket_states.push(copy.clone());
-        let is_cut = self.bucket.as_ref().is_some_and(|it| it.is_outdated);
+        let is_outdated = self.bucket.as_ref().is_some_and(|it| it.is_outdated);
+        let is_cut = is_outdated && !self.wins_election(&copy);
         if is_cut && end_offset == before.end_offset {
             return;
         }
@@ -163,7 +186,9 @@ impl PartitionModel {
         let is_own = |it: &Batch| is_judged(it) && !self.history.contains(it, self.is_compacted());
         let own = batches.iter().position(is_own);
         // An upload of an earlier leader, or one that was under way, may land after the cut.
-        let is_added = own.is_some_and(|it| batches[it].header.base_offset >= before.end_offset);
+        let is_added = own.is_some_and(|it| {
+            batches[it].header.base_offset >= before.end_offset && self.was_discarded(&batches[it])
+        });
         let was_cut = self.losses.last().is_some_and(|it| it.cause == Cause::SourceCut);
         let is_late = is_added && was_cut && cut.is_some() && !copy.manifest.is_tiered();
         if (is_cut && own.is_some() && is_deposed) || is_late {
@@ -185,9 +210,14 @@ impl PartitionModel {
         }
         self.excuse_keys_of_hole(before.end_offset, &batches);
         self.bucket = Some(copy);
+        self.check_uploaded(&batches, offsets);
+    }
+
+    fn check_uploaded(&mut self, batches: &[Batch], offsets: Range<Offset>) {
+        let end_offset = offsets.end;
         let flaws = match self.is_compacted() {
-            true => self.history.find_key_flaws(&batches, offsets, end_offset, &self.excused_keys),
-            false => Vec::from_iter(self.history.find_flaw(&batches, offsets, false)),
+            true => self.history.find_key_flaws(batches, offsets, end_offset, &self.excused_keys),
+            false => Vec::from_iter(self.history.find_flaw(batches, offsets, false)),
         };
         self.report_flaws("the bucket", flaws);
     }

@@ -29,6 +29,7 @@ impl PartitionModel {
             }
             self.holes.extend(hole);
             self.take_back_evicted(seen.log);
+            self.note_skip(seen);
             self.replica_mut(node).stale_from = None;
             self.has_had_incomplete_leader |= self.may_need_excused_keys(seen);
         }
@@ -37,16 +38,31 @@ impl PartitionModel {
         self.learn_commits(node, now.high_watermark, read);
     }
 
+    fn note_skip(&mut self, seen: &Sighting<'_>) {
+        let local_start = seen.log.local_start_offset();
+        let damage = self.replicas[&seen.node].damage.as_ref();
+        if seen.log.has_evicted_records() && damage.is_some_and(|it| it.offsets.start < local_start)
+        {
+            self.skipped_ends.push(local_start);
+        }
+    }
+
     /// A mirror's leader that has missed a cut brings lost batches back, also those that it has evicted.
     fn take_back_evicted(&mut self, log: &Log) {
-        while self.registration.mirror.is_some() && log.has_evicted_records() {
-            let end = self.history.end();
-            let is_evicted = |it: &&Batch| {
+        if self.registration.mirror.is_some() && log.has_evicted_records() {
+            self.take_back(|_, it| {
                 it.offsets().end <= log.local_start_offset()
-                    && log.epoch_for_offset(end) == Some(it.header.leader_epoch)
-            };
-            let Some(batch) = self.discarded_at(end).rfind(is_evicted).cloned() else { return };
-            self.commit(batch);
+                    && log.epoch_for_offset(it.header.base_offset) == Some(it.header.leader_epoch)
+            });
+        }
+    }
+
+    /// Continues the history with its lost batches, for as long as one of them `has_returned`.
+    fn take_back(&mut self, has_returned: impl Fn(&Self, &Batch) -> bool) {
+        loop {
+            let lost = self.discarded_at(self.history.end()).rfind(|it| has_returned(self, it));
+            let Some(batch) = lost.cloned() else { return };
+            self.extend_history(batch);
         }
     }
 
@@ -152,20 +168,18 @@ impl PartitionModel {
     /// A second election can bring lost batches back, which the leader may have compacted since.
     pub(super) fn commit(&mut self, batch: Batch) {
         let base_offset = batch.header.base_offset;
-        while self.history.end() < base_offset
-            && self.registration.mirror.is_none()
-            && !self.is_in_hole(self.history.end())
-        {
-            let is_earlier = |it: &&Batch| {
+        if self.registration.mirror.is_none() {
+            self.take_back(|model, it| {
                 it.header.leader_epoch <= batch.header.leader_epoch
                     && it.offsets().end <= base_offset
-            };
-            let Some(earlier) = self.discarded_at(self.history.end()).rfind(is_earlier).cloned()
-            else {
-                break;
-            };
-            self.history.push(earlier);
+                    && !model.is_in_hole(it.header.base_offset)
+            });
         }
+        self.extend_history(batch);
+    }
+
+    fn extend_history(&mut self, batch: Batch) {
+        let base_offset = batch.header.base_offset;
         let original = self.discarded_at(base_offset).find(|it| batch.is_part_of(it)).cloned();
         self.start_at_commit.insert(base_offset, self.start_max);
         self.history.push(original.unwrap_or(batch));

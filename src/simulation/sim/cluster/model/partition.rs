@@ -44,6 +44,8 @@ pub struct PartitionModel {
     pub has_lost_gaps: bool,
     /// The offsets for which a sole replica has no records since a fault, although it has later ones.
     pub(super) holes: Vec<Range<Offset>>,
+    /// Where damaged leaders went on after the records that only the bucket still had.
+    pub(super) skipped_ends: Vec<Offset>,
     /// What `start_max` was when each batch was committed.
     pub(super) start_at_commit: BTreeMap<Offset, Offset>,
     /// The batches that such a cut has taken, or has left without their marker.
@@ -71,6 +73,8 @@ pub struct PartitionModel {
     pub(super) has_had_incomplete_leader: bool,
     /// How far any replica has removed tombstones and markers.
     pub(super) purged_below: Offset,
+    /// How far any replica has been compacted.
+    pub(super) compacted_below: Offset,
     /// A log that has lost its state must take any tombstone below this for purged.
     pub unknown_purges_end: Offset,
 }
@@ -152,7 +156,12 @@ impl PartitionModel {
     /// It forgets those of the records that it has deleted, or has left to the bucket after a loss.
     pub(super) fn remembers(&self, offset: Offset, later: Offset) -> bool {
         let start = self.start_at_commit.get(&later).copied().unwrap_or(self.start_max);
-        offset >= start && !self.losses.iter().any(|it| (offset..=later).contains(&it.from))
+        let mut breaks = self.losses.iter().map(|it| &it.from).chain(&self.skipped_ends);
+        offset >= start && !breaks.any(|it| (offset..=later).contains(it))
+    }
+
+    pub(super) fn was_discarded(&self, batch: &Batch) -> bool {
+        self.discarded_at(batch.header.base_offset).any(|it| batch.is_part_of(it))
     }
 
     pub(super) fn discarded_at(&self, offset: Offset) -> impl DoubleEndedIterator<Item = &Batch> {

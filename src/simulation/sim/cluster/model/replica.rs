@@ -106,34 +106,19 @@ impl PartitionModel {
         let replica = self.replica_mut(node);
         let earlier = replica.view.replace(view);
         let earlier = earlier.filter(|it| it.partition.as_ptr() == Arc::as_ptr(seen.partition));
-        if earlier.is_none() && replica.was_unassigned {
-            replica.held_end = 0;
-        }
         let known = replica.last_high_watermark.replace(now.high_watermark);
         let old_start = std::mem::replace(&mut replica.last_start_offset, now.start_offset);
-        // A crash may take back the start that had buried it, and the deletion of its segment.
-        let first_base = seen.log.segment_base_for(0);
-        replica.buried_damage.take_if(|it| earlier.is_none() && it.offsets.end <= first_base);
-        let is_cut = now.end_offset < replica.held_end;
-        let is_exposed = |it: &mut Damage| is_cut || now.start_offset <= it.offsets.start;
-        if earlier.is_none()
-            && let Some(damage) = replica.buried_damage.take_if(is_exposed)
-        {
-            self.excuse_damage(node, damage);
-        }
-        if let Some(known) = known
-            && earlier.is_none()
-        {
-            self.check_restart(seen, known);
-            self.check_deleted_start(seen);
-        }
         let before = earlier.map(|it| it.snapshot);
+        if before.is_none() {
+            self.check_opened_log(seen, known);
+        }
         let is_within_log = now.high_watermark <= now.end_offset;
         assert!(is_within_log, "the high watermark of broker {node} is beyond its log\n{self}");
         if before.is_some() {
             self.check_purges(seen);
         }
         self.purged_below = self.purged_below.max(seen.log.purged_below());
+        self.compacted_below = self.compacted_below.max(seen.log.first_dirty_offset());
         let has_only_grown = before.is_some_and(|it| {
             it.end_offset <= now.end_offset
                 && it.is_leader == now.is_leader
@@ -145,7 +130,7 @@ impl PartitionModel {
         if before.is_none() {
             self.learn_early_commits(seen);
         }
-        self.note_return_of_cut_records(seen);
+        self.note_late_skip(seen);
         self.check_start(seen);
         self.check_end(seen, old_start);
         let has_new_isr = before.is_some_and(|it| it.partition_epoch != now.partition_epoch);
@@ -163,6 +148,27 @@ impl PartitionModel {
             _ => self.check_whole_log(seen),
         }
         self.check_isr_is_complete();
+    }
+
+    /// A process has opened the replica's log. The one before it had `known_high_watermark`.
+    fn check_opened_log(&mut self, seen: &Sighting<'_>, known_high_watermark: Option<Offset>) {
+        let Sighting { node, snapshot: now, .. } = *seen;
+        let replica = self.replica_mut(node);
+        if replica.was_unassigned {
+            replica.held_end = 0;
+        }
+        // A crash may take back the start that had buried it, and the deletion of its segment.
+        let first_base = seen.log.segment_base_for(0);
+        replica.buried_damage.take_if(|it| it.offsets.end <= first_base);
+        let is_cut = now.end_offset < replica.held_end;
+        let is_exposed = |it: &mut Damage| is_cut || now.start_offset <= it.offsets.start;
+        if let Some(damage) = replica.buried_damage.take_if(is_exposed) {
+            self.excuse_damage(node, damage);
+        }
+        if let Some(known) = known_high_watermark {
+            self.check_restart(seen, known);
+            self.check_deleted_start(seen);
+        }
     }
 
     /// After a loss, a checkpoint from before it would pass new records off as committed.
@@ -321,19 +327,17 @@ impl PartitionModel {
         // A leader cannot continue a log that ends among evicted or purged records.
         let is_outrun = replica.held_end <= self.purged_below.max(self.backed_up_end());
         let may_have_gaps = self.is_compacted() || self.registration.mirror.is_some();
-        (is_outrun && is_behind) || (follows_loss && (is_outrun || may_have_gaps))
+        // Nor can it confirm the records in its gaps that the replica does not know to be committed.
+        let is_overtaken = self.is_compacted() && replica.held_end < self.compacted_below;
+        ((is_outrun || is_overtaken) && is_behind) || (follows_loss && (is_outrun || may_have_gaps))
     }
 
-    /// A follower may skip to where its leader's segments began before a mirror was cut. A replica that
-    /// is elected after a crash cannot tell the cut from a loss, and downloads the old backup.
-    fn note_return_of_cut_records(&mut self, seen: &Sighting<'_>) {
+    /// A follower may skip to where its leader's segments began before a mirror was cut.
+    fn note_late_skip(&mut self, seen: &Sighting<'_>) {
         let (end, committed_end) = (seen.snapshot.end_offset, self.history.end());
-        let has_old_backup = self.bucket.as_ref().is_some_and(|it| it.is_outdated);
-        let may_download =
-            has_old_backup && self.registration.is_closed() && self.leader() == Some(seen.node);
         if !seen.snapshot.is_leader
             && end > committed_end
-            && (seen.log.local_start_offset() == end || may_download)
+            && seen.log.local_start_offset() == end
             && self.permitted_loss().is_some_and(|it| it.cause == Cause::SourceCut)
             && self.discarded.values().any(|it| it.offsets().end == end)
         {
@@ -375,14 +379,17 @@ impl PartitionModel {
         let Sighting { node, snapshot: now, .. } = *seen;
         let Some(from) = self.replicas[&node].stale_from else { return false };
         let is_lost = |batch: &Batch| {
-            !self.history.contains(batch, self.is_compacted())
-                && self.discarded_at(batch.header.base_offset).any(|it| batch.is_part_of(it))
+            !self.history.contains(batch, self.is_compacted()) && self.was_discarded(batch)
         };
+        let has_caught_up = self.registration.isr.contains(&BrokerId(node))
+            && !now.is_damaged
+            && now.high_watermark == self.history.end()
+            && now.start_offset < now.end_offset;
         let is_fresh = !now.is_leader
             && self.is_in_newest_epoch(now)
             && now.high_watermark <= self.history.end().max(self.start_max)
-            // A start among the lost records is as stale as they are.
-            && now.start_offset <= from.max(self.start_max)
+            // A start among the lost records is as stale as they are, until the replica has compared its log.
+            && (now.start_offset <= from.max(self.start_max) || has_caught_up)
             && !seen.read(from..Offset::MAX).iter().any(is_lost);
         if is_fresh {
             self.replica_mut(node).stale_from = None;
