@@ -39,11 +39,20 @@ pub struct Warnings(Arc<Mutex<Vec<String>>>);
 impl Warnings {
     /// Those of `node`, oldest first.
     pub fn of(&self, node: NodeId) -> Vec<String> {
+        self.after(0, node)
+    }
+
+    pub fn count(&self) -> usize {
+        lock(&self.0).len()
+    }
+
+    /// Those of `node` that came after the first `count` of all nodes.
+    pub fn after(&self, count: usize, node: NodeId) -> Vec<String> {
         let process = format!("node {node} ");
         let is_own = |line: &&String| {
             line.trim_start().split_once(' ').is_some_and(|(_, rest)| rest.starts_with(&process))
         };
-        lock(&self.0).iter().filter(is_own).cloned().collect()
+        lock(&self.0)[count..].iter().filter(is_own).cloned().collect()
     }
 
     /// The log is kept, and printed if that is requested, until the guard is dropped.

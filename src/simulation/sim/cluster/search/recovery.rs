@@ -53,11 +53,13 @@ impl Run<'_> {
         self.cluster.heal().await;
         self.cluster.model().is_operator_waiting = true;
         let mut applied = Vec::new();
+        let old_lines = self.cluster.warnings.count();
         while let Some(defect) = self.wait_for_return().await {
             if self.give_up_missing_records().await {
                 continue;
             }
-            let Some(remedy) = self.find_remedies().into_iter().find(|it| !applied.contains(it))
+            let Some(remedy) =
+                self.find_remedies(old_lines).into_iter().find(|it| !applied.contains(it))
             else {
                 let nodes = self.cluster.topology.nodes().into_iter();
                 let last: String =
@@ -123,15 +125,18 @@ impl Run<'_> {
         self.cluster.find_defect()
     }
 
-    /// The remedies that the log names and that have something to mend, the most urgent first.
-    fn find_remedies(&self) -> Vec<Remedy> {
+    /// The remedies that the log names and that have something to mend, the most urgent first. A node that
+    /// cannot start says so at each attempt, so the `old_lines` of an earlier fault do not count for that.
+    fn find_remedies(&self, old_lines: usize) -> Vec<Remedy> {
         let cluster = &*self.cluster;
         let nodes = cluster.topology.nodes();
         let is_advised = |words| nodes.iter().any(|node| self.has_said(*node, words));
         let stuck =
             nodes.iter().copied().filter(|node| cluster.status(*node) != NodeStatus::Running);
         let stuck = stuck.filter(|node| {
-            cluster.observer().may_exit(*node) && self.has_said(*node, "away and start again")
+            let lines = cluster.warnings.after(old_lines, *node);
+            cluster.observer().may_exit(*node)
+                && lines.iter().any(|it| it.contains("away and start again"))
         });
         let mut remedies = Vec::from_iter(stuck.map(Remedy::MoveMetadataAway));
         let observer = cluster.observer();
