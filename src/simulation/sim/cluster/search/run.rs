@@ -171,14 +171,14 @@ impl<'a> Run<'a> {
         Workload::start_on(self.cluster, &topics, &self.plan.clients)
     }
 
-    async fn inject_any(&mut self, is_wanted: fn(Fault) -> bool) {
+    async fn inject_any(&mut self, is_wanted: fn(Fault) -> bool) -> Option<Fault> {
         let faults = self.plan.faults.iter().filter(|it| is_wanted(*it.0));
         let lots = faults.flat_map(|(fault, weight)| (0..*weight).map(|_| *fault));
-        let Some(fault) = self.pick_any(lots.collect()) else { return };
+        let fault = self.pick_any(lots.collect())?;
         tracing::info!(?fault);
-        if Box::pin(self.inject(fault)).await.is_some() {
-            self.injected.insert(fault);
-        }
+        Box::pin(self.inject(fault)).await?;
+        self.injected.insert(fault);
+        Some(fault)
     }
 
     async fn run_round(&mut self) {
@@ -248,11 +248,13 @@ impl<'a> Run<'a> {
             self.test_calls.run(self.cluster).await;
             self.forget_expectations().await;
             // A fault strikes at once, before any checkpoint or flush could hide what a call has left.
-            self.inject_any(|fault| fault <= Fault::PowerLoss).await;
+            let fault = self.inject_any(|fault| fault <= Fault::PowerLoss).await;
             self.settle().await;
             self.test_calls.verify(self.cluster).await;
             // The next round knows nothing of the markers that this fault has taken.
-            self.abort_transactions().await;
+            if fault == Some(Fault::PowerLoss) {
+                self.abort_transactions().await;
+            }
         }
     }
 
