@@ -301,6 +301,10 @@ impl Fetcher {
         // serve only what it knows to be committed.
         let wants_high_watermark = config.replication.is_rack_aware()
             || ottla_metadata::is_internal_topic(&partition.topic);
+        // The leader needs it to judge an earlier leader's records, if compaction has overtaken them.
+        let has_doubtful_records = high_watermark < position.end_offset
+            && position.last_epoch < Some(position.leader_epoch);
+        let names_high_watermark = wants_high_watermark || has_doubtful_records;
         let request = FetchPartition {
             partition: partition.index,
             current_leader_epoch: position.leader_epoch.0,
@@ -309,7 +313,7 @@ impl Fetcher {
             relied_on: encode_reliance(awaited),
             log_start_offset: start_offset,
             partition_max_bytes: config.replication.replica_fetch_max_bytes,
-            high_watermark: if wants_high_watermark { high_watermark } else { Offset::MAX },
+            high_watermark: if names_high_watermark { high_watermark } else { Offset::MAX },
             ..FetchPartition::default()
         };
         self.session.set(key, request);

@@ -89,8 +89,8 @@ pub struct PartitionReadParams<'a> {
     pub log_start_offset: Offset,
     /// What a follower's gaps have given way to, if that lies beyond its end.
     pub reliance: Reliance,
-    /// A follower's own high watermark if it wants to learn of a higher one at once, else the
-    /// largest offset.
+    /// A follower's own high watermark if it wants to learn of a higher one at once, or has records of
+    /// an earlier epoch above it. Else the largest offset.
     pub high_watermark: Offset,
 }
 
@@ -479,9 +479,8 @@ fn check_position(
     if let Some(last_fetched_epoch) = params.last_fetched_epoch {
         let (epoch, mut epoch_end) =
             log.end_offset_for_epoch(last_fetched_epoch).ok_or_else(out_of_range)?;
-        if epoch < copied_below && epoch_end < end {
-            epoch_end =
-                gap_start(log, epoch_end).map_err(|it| ReplicaError::from_read_error(&it))?;
+        if epoch_end < end {
+            epoch_end = certain_epoch_end(log, params, epoch < copied_below, epoch_end)?;
         }
         if epoch < last_fetched_epoch || epoch_end < offset {
             return Ok(Some((epoch, epoch_end)));
@@ -491,6 +490,26 @@ fn check_position(
         }
     }
     if offset > end { Err(out_of_range()) } else { Ok(None) }
+}
+
+/// The next epoch may have begun anywhere in the gap before its first batch, if `log` has copied that gap.
+/// A follower then keeps only those of its records there that it knows to be committed. A mirror's source
+/// may have cut even these.
+#[cold]
+fn certain_epoch_end(
+    log: &Log,
+    params: &PartitionReadParams<'_>,
+    is_copied: bool,
+    epoch_end: Offset,
+) -> Result<Offset, ReplicaError> {
+    let is_overtaken = params.fetch_offset < log.reliance().until;
+    let certain_end = match (is_copied, is_overtaken) {
+        (true, _) => 0,
+        (false, true) if params.high_watermark < params.fetch_offset => params.high_watermark,
+        (false, _) => return Ok(epoch_end),
+    };
+    let gap_start = gap_start(log, epoch_end).map_err(|it| ReplicaError::from_read_error(&it))?;
+    Ok(gap_start.max(certain_end).min(epoch_end))
 }
 
 /// Whether `log` has the records that a follower's gaps have given way to. An unclean election may have

@@ -454,3 +454,35 @@ fn the_checks_catch_replicas_that_differ() {
         cluster.edit_segment(follower, |bytes| bytes[EPOCH_POSITION] ^= 1);
     });
 }
+
+#[test]
+fn a_deposed_leader_loses_its_uncommitted_record_to_one_that_has_copied_a_gap_there() {
+    let mut topology = three_brokers(2, 1);
+    topology.settings.extend([
+        ("log.roll.ms", "100"),
+        ("log.cleaner.backoff.ms", "500"),
+        ("log.cleaner.dedupe.buffer.size", "1100000"),
+    ]);
+    run(topology, async |cluster| {
+        let mut client = cluster.insisting_client();
+        let configs = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")];
+        let topic_id = topics::create_unmodelled(&mut client, "t", 1, &configs).await;
+        topics::write_values(&mut client, topic_id, 0).await;
+        let (deposed, successor) = (cluster.leader(), cluster.follower());
+        let copier = brokers_except(deposed).into_iter().find(|it| *it != successor).unwrap();
+        cluster.network.set_link(ip(deposed), ip(successor), LinkState::Cut);
+        let write = topics::write_values(&mut client, topic_id, 0);
+        assert!(cluster.clock.timeout_at(cluster.clock.deadline_in(SECOND), write).await.is_none());
+        cluster.kill(&[deposed]).await;
+        let mut client = cluster.insisting_client();
+        for _ in 0..6 {
+            topics::write_values(&mut client, topic_id, 0).await;
+            cluster.clock.sleep(SECOND).await;
+        }
+        let replicas = [copier, successor, deposed].map(Into::into).to_vec();
+        operator::reassign(&mut client, topic_name("t"), 0, Some(replicas)).await;
+        cluster.wait_until(RECOVERY_TIME, "the copy is whole", |it| it.is_in_isr(copier)).await;
+        cluster.stop(&[successor]).await;
+        cluster.heal_and_verify().await;
+    });
+}
