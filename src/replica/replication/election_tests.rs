@@ -3,7 +3,8 @@
 use uuid::Uuid;
 
 use super::tests::{
-    fetch_as, follower_params, node, node_with, position, proposal, replicate, stored, truncate,
+    UNCHANGED, fetch_as, follower_params, node, node_with, position, proposal, replicate, stored,
+    truncate,
 };
 use crate::Reliance;
 use crate::partition::{LeaderRecords, Truncation};
@@ -12,6 +13,7 @@ use crate::testing::{
 };
 use ottla_base::common::{LeaderEpoch, TopicId};
 use ottla_base::env::{Files, Tasks, Workers};
+use ottla_config::TopicConfig;
 use ottla_metadata::REPLICATION_FEATURE;
 use ottla_protocol::records::metadata::{
     FeatureLevelRecord, MetadataRecord, PartitionMirror, PartitionRecord, RegisterBrokerRecord,
@@ -263,5 +265,33 @@ async fn an_empty_log_that_begins_at_the_leaders_end_has_not_caught_up() {
             assert_eq!(read.diverging_epoch.is_some(), start_offset == 1);
             assert_eq!(proposal(&node).is_some(), start_offset == 0);
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_of_an_uploaded_topic_flushes_when_the_uploaders_copy_may_be_gone() {
+    let removal = || {
+        let mut record = partition_change(1, 0, UNCHANGED, None);
+        if let MetadataRecord::PartitionChange(it) = &mut record {
+            it.replicas = Some(vec![1, 2]);
+        }
+        record
+    };
+    let isr = |isr: &[i32]| partition_change(1, 0, UNCHANGED, Some(isr));
+    for (is_tiered, change, durable_end) in [
+        ("true", isr(&[1, 2]), 1),
+        ("true", removal(), 1),
+        ("true", isr(&[2, 3]), 0),
+        ("false", isr(&[1, 2]), 0),
+    ] {
+        let mut node = node(2, &[2], &[]);
+        let defaults = TopicConfig { has_remote_store: true, ..TopicConfig::default() };
+        node.replicas.lifecycle.set_topic_defaults(defaults);
+        node.apply([config_record("t", "remote.storage.enable", Some(is_tiered))]);
+        node.use_manual_flusher();
+        replicate(&node, position(&node), &[stored(0, 0)], 1);
+        node.apply([change]);
+        node.run_flusher();
+        assert_eq!(node.partition(0).with_log(|it| it.durable_until()).unwrap(), durable_end);
     }
 }

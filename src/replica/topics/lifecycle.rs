@@ -414,6 +414,9 @@ impl ReplicaLifecycle {
                     self.restart_empty(partition);
                 }
                 self.apply_role(partition, change);
+                if topic.config().bucket_mode().has_copy() && self.may_succeed_uploader(change) {
+                    self.log_dirs.schedule_flush(partition, FlushScope::WholeLog);
+                }
             }
             (PartitionSlot::Remote { .. }, true) => {
                 let partition = self.create_replica(topic, change, unclaimed, delta);
@@ -427,6 +430,15 @@ impl ReplicaLifecycle {
             }
         }
         None
+    }
+
+    /// An election after a power loss skips the bucket, because an uploader has flushed all that is there.
+    /// That copy is gone if its replica was removed, or if this one had it and has caught up on another disk.
+    fn may_succeed_uploader(&self, change: &PartitionChange<'_>) -> bool {
+        let Some(before) = change.before else { return false };
+        let has_joined =
+            change.after.isr.contains(&self.broker_id) && !before.isr.contains(&self.broker_id);
+        has_joined || before.replicas.iter().any(|id| !change.after.replicas.contains(id))
     }
 
     /// A sole replica waits for its missing directory, but only until another broker leads without it.
