@@ -213,8 +213,10 @@ impl Run<'_> {
             let end: Offset = field("to=").and_then(|it| it.parse().ok()).expect("an offset");
             let leader_if_lost = |key: PartitionKey| {
                 let partition = &self.cluster.observer().records[key];
+                // A leader that has missed a deletion is the last to have those records.
+                let is_deleted_elsewhere = end <= partition.start_max;
                 let is_lost = Some(&*partition.name) == field("partition=")
-                    && partition.is_damaged_everywhere();
+                    && (partition.is_damaged_everywhere() || is_deleted_elsewhere);
                 Some((key, partition.leader()?)).filter(|_| is_lost)
             };
             let Some((key, leader)) = self.keys().into_iter().find_map(leader_if_lost) else {
