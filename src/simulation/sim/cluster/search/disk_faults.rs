@@ -31,13 +31,15 @@ struct BytePlace {
 }
 
 impl Run<'_> {
-    /// Stops the nodes in order, or kills them.
-    pub async fn end(&mut self, nodes: &[NodeId]) {
+    /// Stops the nodes in order, or kills them. Returns whether they were killed.
+    pub async fn end(&mut self, nodes: &[NodeId]) -> bool {
         self.burst().await;
-        match self.random.below(2) {
-            0 => self.cluster.stop(nodes).await,
-            _ => self.cluster.kill(nodes).await,
+        let is_killed = self.random.below(2) > 0;
+        match is_killed {
+            false => self.cluster.stop(nodes).await,
+            true => self.cluster.kill(nodes).await,
         }
+        is_killed
     }
 
     /// A log that has lost its state once can no longer tell that it was never compacted.
@@ -54,7 +56,9 @@ impl Run<'_> {
             self.burst().await;
             self.cluster.stop(nodes).await;
         } else {
-            self.end(nodes).await;
+            let is_killed = self.end(nodes).await;
+            self.has_hidden_damage =
+                is_killed && self.cluster.topology.replication.flushes_every_append;
         }
     }
 
@@ -73,8 +77,9 @@ impl Run<'_> {
             self.cluster.start(*node).await;
             self.pause(&[0, 0, 0, 500, 3_000]).await;
         }
-        // Any step of a repair may be its last.
-        if self.random.below(4) == 0 {
+        // Any step of a repair may be its last. But a replica that knows of no damage stays eligible.
+        let has_hidden_damage = std::mem::take(&mut self.has_hidden_damage);
+        if self.random.below(4) == 0 && !has_hidden_damage {
             self.pause(&[50, 500, 2_000]).await;
             self.expect_failovers();
             self.cluster.kill(&[pick(&self.random, &nodes)]).await;
