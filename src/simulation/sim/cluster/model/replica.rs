@@ -118,7 +118,7 @@ impl PartitionModel {
             self.check_purges(seen);
         }
         self.purged_below = self.purged_below.max(seen.log.purged_below());
-        self.compacted_below = self.compacted_below.max(seen.log.first_dirty_offset());
+        self.compacted_below = self.compacted_below.max(seen.log.reliance().until);
         let has_only_grown = before.is_some_and(|it| {
             it.end_offset <= now.end_offset
                 && it.is_leader == now.is_leader
