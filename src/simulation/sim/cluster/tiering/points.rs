@@ -129,7 +129,8 @@ pub async fn read_partition(
         }
         assert_eq!(data.error_code, 0, "a fetch after a restore");
         batches.extend(Batch::split(&data.records.unwrap_or_default()));
-        offset = batches.last().map_or(offset, |it| it.offsets().end);
+        // Retention may have passed the batches so far, and left no others.
+        offset = batches.last().map_or(offset, |it| offset.max(it.offsets().end));
         if offset >= data.high_watermark {
             return (data.log_start_offset..data.high_watermark, batches);
         }
