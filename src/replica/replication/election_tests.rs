@@ -158,7 +158,7 @@ async fn a_topic_that_is_restored_in_two_steps_keeps_its_logs() {
 #[tokio::test(start_paused = true)]
 async fn a_new_partition_does_not_adopt_the_log_of_one_that_a_restore_has_lost() {
     let mut node = with_first_partition_restored().await;
-    node.apply([partition_record(1, 1, 1, &[1])]);
+    node.apply([partition_record(1, 1, 1, &[1]), partition_change(1, 1, UNCHANGED, Some(&[1]))]);
     let replica = node.partition(1).snapshot().unwrap();
     assert_eq!((replica.end_offset, replica.is_leader), (0, true));
 }

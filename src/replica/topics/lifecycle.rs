@@ -414,9 +414,6 @@ impl ReplicaLifecycle {
                     self.restart_empty(partition);
                 }
                 self.apply_role(partition, change);
-                if topic.config().bucket_mode().has_copy() && self.may_succeed_uploader(change) {
-                    self.log_dirs.schedule_flush(partition, FlushScope::WholeLog);
-                }
             }
             (PartitionSlot::Remote { .. }, true) => {
                 let partition = self.create_replica(topic, change, unclaimed, delta);
@@ -430,15 +427,6 @@ impl ReplicaLifecycle {
             }
         }
         None
-    }
-
-    /// An election after a power loss skips the bucket, because an uploader has flushed all that is there.
-    /// That copy is gone if its replica was removed, or if this one had it and has caught up on another disk.
-    fn may_succeed_uploader(&self, change: &PartitionChange<'_>) -> bool {
-        let Some(before) = change.before else { return false };
-        let has_joined =
-            change.after.isr.contains(&self.broker_id) && !before.isr.contains(&self.broker_id);
-        has_joined || before.replicas.iter().any(|id| !change.after.replicas.contains(id))
     }
 
     /// A sole replica waits for its missing directory, but only until another broker leads without it.
@@ -507,7 +495,7 @@ impl ReplicaLifecycle {
             is_adding: change.after.adding_replicas.contains(&self.broker_id),
             is_restored: change.after.restore_point.is_some(),
             is_created: !delta.is_initial()
-                && change.after.partition_epoch == 0
+                && change.before.is_none()
                 && change.after.restore_point.is_none()
                 && delta.before.topics().by_id(topic.id).is_some(),
             has_other_leader: change.after.leader.is_some_and(|id| id != self.broker_id),
@@ -546,10 +534,13 @@ impl ReplicaLifecycle {
         if may_report || dir.is_some_and(|dir| dir.id() != assigned_id) {
             self.log_dirs.notify_placement_changed();
         }
-        // Only the uploader has flushed what the bucket has, and an election relies on that copy.
+        // Only the uploader has flushed what the bucket has, and an election relies on that copy. It
+        // is gone if a replica has left, or if this one had it and has caught up on another disk.
         let mut old_replicas = change.before.into_iter().flat_map(|it| &it.replicas);
         let has_one_left = old_replicas.any(|id| !change.after.replicas.contains(id));
-        if has_one_left && partition.config().bucket_mode().has_copy() {
+        let has_joined = change.before.is_some_and(|it| !it.isr.contains(&self.broker_id))
+            && change.after.isr.contains(&self.broker_id);
+        if (has_one_left || has_joined) && partition.config().bucket_mode().has_copy() {
             self.log_dirs.schedule_flush(partition, FlushScope::WholeLog);
         }
         self.flush_if_waiting(partition);
