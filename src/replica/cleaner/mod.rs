@@ -320,7 +320,8 @@ impl LogCleaner {
         let name = partition.name();
         let is_uncleanable =
             state.uncleanable.get(&name).is_some_and(|id| *id == partition.topic_id);
-        !is_uncleanable && !state.in_progress.contains(&name) && !partition.is_rewriting()
+        let is_taken = partition.is_rewriting() || partition.is_rewrite_awaited();
+        !is_uncleanable && !state.in_progress.contains(&name) && !is_taken
     }
 
     /// Returns the cleanable range of the log, or `None` if the log cannot be measured.

@@ -12,6 +12,8 @@ use ottla_storage::{DeletedSegments, DiskError, SegmentCheck, SegmentRepair};
 pub(super) struct RepairFlags {
     /// A cleaner pass or a repair is writing new segments.
     is_rewriting: AtomicBool,
+    /// An upload waits for the [`RewritePermit`], so the cleaner begins no further pass.
+    is_awaited: AtomicBool,
     /// No replica has supplied the bad records of a segment, although it was asked for a while.
     is_overdue: AtomicBool,
     was_repaired: AtomicBool,
@@ -36,6 +38,15 @@ impl Drop for RewritePermit {
     }
 }
 
+/// Keeps the cleaner from beginning a pass.
+pub struct RewriteClaim<'a>(&'a Partition);
+
+impl Drop for RewriteClaim<'_> {
+    fn drop(&mut self) {
+        self.0.repair_flags.is_awaited.store(false, Ordering::Relaxed);
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum RepairSource {
     Replica(BrokerId),
@@ -57,6 +68,15 @@ impl Partition {
     pub(crate) fn try_rewrite(self: &Arc<Self>) -> Option<RewritePermit> {
         let is_taken = self.repair_flags.is_rewriting.swap(true, Ordering::Acquire);
         (!is_taken).then(|| RewritePermit(self.clone()))
+    }
+
+    pub(crate) fn claim_next_rewrite(&self) -> RewriteClaim<'_> {
+        self.repair_flags.is_awaited.store(true, Ordering::Relaxed);
+        RewriteClaim(self)
+    }
+
+    pub(crate) fn is_rewrite_awaited(&self) -> bool {
+        self.repair_flags.is_awaited.load(Ordering::Relaxed)
     }
 
     pub(crate) fn is_rewriting(&self) -> bool {

@@ -7,13 +7,16 @@ use super::download::THROTTLE_STEP;
 use super::job::Job;
 use super::upload::ChunkUpload;
 use super::{RemoteLog, RemoteStorage, TierError};
-use crate::partition::TierStatus;
+use crate::partition::{RewritePermit, TierStatus};
 use ottla_base::common::{Offset, lock};
 use ottla_base::reached;
 use ottla_remote::{Manifest, ManifestChange};
 use ottla_storage::{Completeness, LogCopy, Sequel};
 
 const MARKER_POLL: Duration = Duration::from_secs(1);
+const PASS_POLL: Duration = Duration::from_millis(100);
+/// After these, other partitions get their turn.
+const PASS_POLLS_MAX: usize = 100;
 
 impl RemoteStorage {
     /// Whether the cleaner has made a pass since the log was last uploaded as a whole, and that can be
@@ -25,13 +28,15 @@ impl RemoteStorage {
         status: &TierStatus,
     ) -> bool {
         let now_ms = self.env.clock.wall_ms();
+        let is_only_way =
+            !can_extend(manifest.compaction.purged_below, manifest.end_offset, status);
         status.compaction.is_some_and(|it| it.is_ahead_of(manifest.compaction))
             && status.uploadable_end >= manifest.end_offset
             && !status.is_corrupt
-            && !log.partition.is_rewriting()
+            && (is_only_way || !log.partition.is_rewriting())
             && self.replacement_permits.available_permits() > 0
             && (self.ownership.points().is_none_or(|it| manifest.is_worth_rewriting(it, now_ms))
-                || !can_extend(manifest.compaction.purged_below, manifest.end_offset, status)
+                || is_only_way
                 || completeness(manifest, status.uploadable_end, status).is_lacking())
     }
 }
@@ -87,10 +92,10 @@ impl Job<'_> {
         &self,
         change: &mut ManifestChange<'_>,
     ) -> Result<(), TierError> {
+        // This keeps the cleaner away.
+        let _permit = self.wait_for_pass().await.ok_or(TierError::Postponed)?;
         let _turn =
             self.storage.replacement_permits.try_acquire().map_err(|_| TierError::Postponed)?;
-        // This keeps the cleaner away.
-        let _permit = self.log.partition.try_rewrite().ok_or(TierError::Postponed)?;
         let mut status = self.status().await?;
         let mut compaction = status.compaction.ok_or(TierError::Postponed)?;
         // This leader may have purged less than the one before it, whose chunks a replica may have.
@@ -111,6 +116,18 @@ impl Job<'_> {
             return Err(TierError::Disagreement { bucket_end, problem: "has fewer records" });
         }
         Ok(())
+    }
+
+    /// A cleaner with a backlog begins each pass as the last one ends, unless somebody is waiting.
+    async fn wait_for_pass(&self) -> Option<RewritePermit> {
+        let _claim = self.log.partition.claim_next_rewrite();
+        for _ in 0..PASS_POLLS_MAX {
+            if let Some(permit) = self.log.partition.try_rewrite() {
+                return Some(permit);
+            }
+            self.storage.env.clock.sleep(PASS_POLL).await;
+        }
+        None
     }
 
     /// The cleaner goes on meanwhile, because a busy log would otherwise never be compacted.
