@@ -303,7 +303,8 @@ impl Fetcher {
             || ottla_metadata::is_internal_topic(&partition.topic);
         // The leader needs it to judge an earlier leader's records, if compaction has overtaken them.
         let has_doubtful_records = high_watermark < position.end_offset
-            && position.last_epoch < Some(position.leader_epoch);
+            && position.last_epoch < Some(position.leader_epoch)
+            && !partition.is_closed();
         let names_high_watermark = wants_high_watermark || has_doubtful_records;
         let request = FetchPartition {
             partition: partition.index,

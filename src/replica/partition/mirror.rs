@@ -116,7 +116,7 @@ impl Partition {
     }
 
     /// Whether it takes records only from its source. This does not take the lock.
-    pub(crate) fn is_closed(&self) -> bool {
+    pub fn is_closed(&self) -> bool {
         lock(&self.registration).as_ref().is_some_and(|it| it.is_closed())
     }
 

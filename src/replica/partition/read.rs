@@ -502,12 +502,10 @@ fn certain_epoch_end(
     is_copied: bool,
     epoch_end: Offset,
 ) -> Result<Offset, ReplicaError> {
-    let is_overtaken = params.fetch_offset < log.reliance().until;
-    let certain_end = match (is_copied, is_overtaken) {
-        (true, _) => 0,
-        (false, true) if params.high_watermark < params.fetch_offset => params.high_watermark,
-        (false, _) => return Ok(epoch_end),
-    };
+    let certain_end = if is_copied { 0 } else { params.high_watermark };
+    if !is_copied && params.fetch_offset <= certain_end {
+        return Ok(epoch_end);
+    }
     let gap_start = gap_start(log, epoch_end).map_err(|it| ReplicaError::from_read_error(&it))?;
     Ok(gap_start.max(certain_end).min(epoch_end))
 }

@@ -100,9 +100,18 @@ pub(super) fn contradicts(log: &Log, stable_offset: Offset, manifest: &Manifest)
     from < stable_offset && !continues(log, manifest)
 }
 
-/// What `log` can keep, and why it has to give up the rest.
-fn plan_truncation(log: &Log, manifest: &Manifest, hole: Option<Offset>) -> (Offset, Truncation) {
-    let common_end = common_end(log, manifest);
+/// What `log` can keep, and why it has to give up the rest. Its records from `doubtful_from` on may be
+/// uncommitted ones in a gap of the bucket, where the next epoch may have begun anywhere.
+fn plan_truncation(
+    log: &Log,
+    manifest: &Manifest,
+    hole: Option<Offset>,
+    doubtful_from: Offset,
+) -> (Offset, Truncation) {
+    let mut common_end = common_end(log, manifest);
+    if log.epoch_for_offset(common_end - 1) < manifest.last_epoch() {
+        common_end = common_end.min(doubtful_from.max(log.reliance().until));
+    }
     let kept = log.as_copy().below(common_end.min(hole.unwrap_or(Offset::MAX)));
     // The bucket may have got what follows a hole from this very log.
     let reliance = if hole.is_some() { Reliance::NONE } else { log.reliance() };
@@ -278,12 +287,12 @@ impl Job<'_> {
         manifest: &Arc<Manifest>,
         hole: Option<Offset>,
     ) -> Result<bool, TierError> {
-        let compared = manifest.clone();
+        let (compared, doubtful_from) = (manifest.clone(), self.doubtful_from().await?);
         let comparison = self.storage.with_log(self.log, move |log, _| {
             Ok((hole.is_some() || !continues(log, &compared)).then(|| {
                 (
                     log.history().map_or(0, |it| it.start_offset),
-                    plan_truncation(log, &compared, hole),
+                    plan_truncation(log, &compared, hole, doubtful_from),
                 )
             }))
         });
@@ -307,6 +316,15 @@ impl Job<'_> {
             self.skip_to(History { end_offset: history.start_offset, ..history }, manifest).await?;
         }
         self.download(manifest).await
+    }
+
+    /// See [`plan_truncation`].
+    async fn doubtful_from(&self) -> Result<Offset, TierError> {
+        let partition = self.log.partition.clone();
+        if !partition.was_replicated() || !partition.config().cleanup_policy.compact {
+            return Ok(Offset::MAX);
+        }
+        self.storage.on_disk(partition.dir_index(), move || Ok(partition.high_watermark())).await
     }
 
     async fn cut(&self, position: FetchPosition, truncation: Truncation) -> Result<(), TierError> {
