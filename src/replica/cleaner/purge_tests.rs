@@ -444,7 +444,13 @@ async fn the_follower_of_a_mirror_that_is_opened_early_awaits_nothing_more_of_th
 
 #[tokio::test(start_paused = true)]
 async fn a_follower_gives_up_its_uncommitted_records_in_the_gap_before_an_epoch() {
+    check_cuts_in_a_copied_gap("compact").await;
+    check_cuts_in_a_copied_gap("delete").await;
+}
+
+async fn check_cuts_in_a_copied_gap(policy: &str) {
     let mut node = start_empty(2, &[1, 2]);
+    node.apply([config_record("t", "cleanup.policy", Some(policy))]);
     replicate(&node, "a", Some("v"));
     // Epoch 1 began somewhere in 1..=5, which this replica will never know.
     let partition = node.partition(0);
@@ -467,4 +473,24 @@ async fn a_follower_gives_up_its_uncommitted_records_in_the_gap_before_an_epoch(
         let read = node.replicas.reader.fetch(params).await.partitions.remove(0).result.unwrap();
         assert_eq!(read.diverging_epoch, cut.map(|it| (LeaderEpoch(0), it)), "at {end_offset}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_move_keeps_the_mark_of_a_mirrors_cut() {
+    let node = start_empty(2, &[1, 2, 3]);
+    replicate(&node, "k", Some("v"));
+    let partition = node.partition(0);
+    partition.with_log_mut(|log| log.note_source_cut(NOW_MS).unwrap());
+    node.replicas.lifecycle.move_replica(&TopicPartition::new("t", 0), "/b").unwrap();
+    let copy_step = || {
+        let Ok(FutureLogRead::Chunk(chunk)) = partition.read_for_future(1 << 20, NOW_MS) else {
+            panic!("the move has ended")
+        };
+        assert!(partition.append_to_future(&chunk, NOW_MS).is_ok());
+        chunk
+    };
+    let last = std::iter::repeat_with(copy_step).find(|it| it.batches.is_empty());
+    assert!(partition.flush_caught_up_future(&last.unwrap(), &node.env.files).is_ok());
+    assert!(matches!(partition.promote_future(NOW_MS, |_| Ok(()), drop), Ok(Some(()))));
+    assert!(partition.with_log(|log| log.source_cut_ms()).unwrap().is_some());
 }

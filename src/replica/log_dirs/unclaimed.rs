@@ -377,7 +377,7 @@ impl LogClaim<'_> {
         let Some(from) = damaged_from.or(may_be_short.then(|| log.end_offset())) else {
             // Only an uploader flushes first. A follower may have crashed before it became the sole replica.
             let may_have_followed =
-                self.has_several_brokers && log.follows_crash() && !log.is_cut_to_source();
+                self.has_several_brokers && log.follows_crash() && log.source_cut_ms().is_none();
             return (relies_on_bucket && may_have_followed).then(|| log.end_offset());
         };
         // Only the epochs tell where lost first segments began. Those of a compacted copy begin at its

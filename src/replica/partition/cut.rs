@@ -167,13 +167,14 @@ fn cut_end(log: &Log, offset: Offset, cause: CutCause) -> Cut {
 fn cut_log(
     log: &mut Log,
     plan: &CutPlan,
-    is_backed_up_mirror: bool,
+    standing: Standing,
     now_ms: i64,
 ) -> Result<CutOutcome, DiskError> {
     let outcome = log.cut(&plan.cut, now_ms)?;
     let is_divergence = matches!(plan.cut, Cut::End { cause, .. } if cause != CutCause::Refetch);
-    if is_backed_up_mirror && is_divergence && matches!(outcome, CutOutcome::Done) {
-        log.note_cut_to_source(now_ms)
+    let is_sole_mirror = standing.is_closed && !standing.is_replicated;
+    if is_sole_mirror && is_divergence && matches!(outcome, CutOutcome::Done) {
+        log.note_source_cut(now_ms)
             .or_else(|it| if it.is_transient() { Ok(()) } else { Err(it) })?;
     }
     Ok(outcome)
@@ -234,8 +235,7 @@ impl Partition {
             let old_damage = log.damaged_from();
             // The cut stores this before it takes a record.
             log.set_damaged_from(plan.damaged_from);
-            let is_backed_up_mirror = standing.is_closed && self.config().bucket_mode().has_copy();
-            let outcome = match cut_log(log, &plan, is_backed_up_mirror, now_ms) {
+            let outcome = match cut_log(log, &plan, standing, now_ms) {
                 Ok(outcome) => outcome,
                 Err(source) => {
                     // Nobody may see a log that is partly cut, not even until its directory is offline.

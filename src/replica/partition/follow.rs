@@ -149,9 +149,6 @@ impl Partition {
                 log.reserve_for_replicated(records.batches, is_internal_topic(&self.topic))
             });
             let segment = log.active_base_offset();
-            if !records.batches.is_empty() {
-                log.forget_cut_to_source();
-            }
             let result = reserved.and_then(|()| {
                 log.append_replicated(
                     records.batches,

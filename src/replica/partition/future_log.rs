@@ -310,7 +310,7 @@ impl Partition {
             let Some(plan) = future.plan_copy(log, now_ms)? else { return Ok(None) };
             let batches = read_batches(&plan, FINAL_COPY_BYTES_MAX)?;
             let end_offset = log.end_offset();
-            let reliance = log.reliance();
+            let (reliance, source_cut_ms) = (log.reliance(), log.source_cut_ms());
             self.write_future(state, move |copy| {
                 copy.append_copied(&batches, reliance, now_ms)?;
                 if copy.end_offset() != end_offset {
@@ -319,6 +319,7 @@ impl Partition {
                 copy.flush()?;
                 copy.set_damaged_from(damaged_from);
                 copy.set_reliance(reliance);
+                copy.set_source_cut_ms(source_cut_ms);
                 copy.store_state()
             })?;
             let complete =

@@ -155,6 +155,14 @@ impl Partition {
         {
             state.slot.give_up_damage();
         }
+        if role.is_replicated()
+            && let Some(log) = state.log_mut().filter(|it| it.source_cut_ms().is_some())
+        {
+            // Another leader may upload records that this replica has not flushed.
+            log.set_source_cut_ms(None);
+            // Housekeeping tries again, and deals with a disk that fails.
+            drop(log.store_state());
+        }
         if !may_purge(state) {
             state.last_out_of_sync = Some(self.disks.clock.now());
         }

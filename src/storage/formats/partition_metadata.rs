@@ -40,7 +40,7 @@ pub(crate) struct LogState {
     /// Which of the mirrors with this topic id the log belongs to.
     pub copy_id: Option<i64>,
     pub history: Option<History>,
-    /// The time in the label of a mirror's last cut. See [`crate::Log::is_cut_to_source`].
+    /// The time in the label of a mirror's last cut. See [`crate::Log::source_cut_ms`].
     pub source_cut_ms: Option<i64>,
 }
 

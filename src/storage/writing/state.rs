@@ -226,29 +226,24 @@ impl Log {
         self.state_file.change(|state| state.copy_id = Some(id));
     }
 
-    /// Whether a mirror's log was durable after its last cut, and has not followed another log since. What
-    /// its backup has beyond its end was then cut, and not lost in a crash.
-    pub fn is_cut_to_source(&self) -> bool {
-        self.state_file.state.source_cut_ms.is_some()
+    /// The time of a mirror's last cut, if the log was durable then and has been the sole replica since.
+    /// What its backup has beyond its end was then cut, and not lost in a crash.
+    pub fn source_cut_ms(&self) -> Option<i64> {
+        self.state_file.state.source_cut_ms
     }
 
-    /// See [`Self::is_cut_to_source`].
+    pub fn set_source_cut_ms(&mut self, time_ms: Option<i64>) {
+        self.state_file.change(|state| state.source_cut_ms = time_ms);
+    }
+
+    /// Call this after the cut. See [`Self::source_cut_ms`].
     ///
     /// # Errors
     /// [`DiskError`] if the log or its state cannot be flushed.
-    pub fn note_cut_to_source(&mut self, now_ms: i64) -> Result<(), DiskError> {
+    pub fn note_source_cut(&mut self, now_ms: i64) -> Result<(), DiskError> {
         self.flush()?;
-        let time_ms = self.new_cut_time(now_ms) - 1;
-        self.state_file.change(|state| state.source_cut_ms = Some(time_ms));
+        self.set_source_cut_ms(Some(self.new_cut_time(now_ms) - 1));
         self.store_state()
-    }
-
-    /// Call this before the log takes records that another replica may upload.
-    #[inline]
-    pub fn forget_cut_to_source(&mut self) {
-        if self.is_cut_to_source() {
-            self.state_file.change(|state| state.source_cut_ms = None);
-        }
     }
 
     pub fn is_state_stored(&self) -> bool {

@@ -326,25 +326,69 @@ async fn a_restored_mirror_has_its_records_and_leaves_its_transactions_to_the_so
     assert_eq!(it.read(0).await, "abt\0");
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_crash_after_the_opening_brings_no_cut_records_back_from_the_backup() {
+/// A role of the topic that was opened in epoch 3.
+fn role_after_opening(epoch: i32, replicas: &[i32]) -> MetadataRecord {
+    let mut record = opened_role(3);
+    if let MetadataRecord::Partition(it) = &mut record {
+        (it.leader_epoch, it.partition_epoch) = (epoch, epoch);
+        (it.replicas, it.isr) = (replicas.to_vec(), replicas.to_vec());
+    }
+    record
+}
+
+/// A sole replica among two brokers, with `abcde` in its backup.
+async fn backed_up_mirror() -> TieredNode {
     let mut setup = setup("delete");
     let brokers = [1, 2].map(|broker_id| RegisterBrokerRecord { broker_id, ..Default::default() });
     setup.records.extend(brokers.map(Into::into));
-    let mut it = closed(setup.start().await).await;
+    let it = closed(setup.start().await).await;
     it.copy("abcde", 5).await;
     assert_eq!(it.in_bucket().await, 0..5);
-    it.set_down(true);
-    assert_eq!(it.cut_at(3).await, 3);
-    let mut opened = partition_record(1, 0, 1, &[1]);
-    if let MetadataRecord::Partition(it) = &mut opened {
-        (it.leader_epoch, it.partition_epoch) = (3, 3);
-        it.mirror.push(PartitionMirror { opening_epoch: 3, ..Default::default() });
+    it
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crash_after_the_opening_brings_no_cut_records_back_from_the_backup() {
+    for is_paused in ["false", "true"] {
+        let mut it = backed_up_mirror().await;
+        it.set_down(true);
+        it.configure("remote.log.copy.disable", is_paused);
+        assert_eq!(it.cut_at(3).await, 3);
+        it.node.apply([opened_role(3)]);
+        it.setup.records.push(opened_role(3));
+        let it = it.restart_after_kill(|_| {});
+        it.set_down(false);
+        it.settle().await;
+        assert_eq!([it.read(0).await, it.read_bucket().await], ["abc", "abc"]);
     }
-    it.node.apply([opened.clone()]);
-    it.setup.records.push(opened);
-    let it = it.restart_after_kill(|_| {});
-    it.set_down(false);
-    it.settle().await;
-    assert_eq!([it.read(0).await, it.read_bucket().await], ["abc", "abc"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_mirror_that_was_cut_and_has_had_company_since_reads_its_bucket_after_a_crash() {
+    let cut_and_opened = async |replicas: &[i32]| {
+        let mut it = backed_up_mirror().await;
+        assert_eq!(it.cut_at(3).await, 3);
+        it.node.apply([role_after_opening(3, replicas)]);
+        it.settle().await;
+        it
+    };
+    // This one stands for the next leader, which has the same records and uploads them.
+    let successor = cut_and_opened(&[1]).await;
+    successor.write("xy").await;
+    let mut it = cut_and_opened(&[1, 2]).await;
+    for key in *b"xy" {
+        let params = it.node.produce_params(1, vec![(0, key_batch(key)(0).build())]);
+        assert!(it.node.replicas.writer.produce(params).await.wait().await[0].result.is_ok());
+    }
+    it.setup.records.push(role_after_opening(5, &[1]));
+    it.store = successor.store.clone();
+    drop(successor);
+    // A power loss takes the two unflushed batches, and leaves no torn one.
+    let lost_bytes = 2 * key_batch(b'x')(0).build().len();
+    let it = it.restart_after_kill(|files| {
+        let names = files.list("/data/t-0".as_ref()).unwrap().into_iter().map(|it| it.name);
+        let last = names.filter(|it| it.ends_with(".log")).max().unwrap();
+        edit(files, &format!("/data/t-0/{last}"), |log| log.truncate(log.len() - lost_bytes));
+    });
+    assert_eq!(it.read(0).await, "abcxy");
 }
