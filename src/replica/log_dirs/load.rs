@@ -110,10 +110,10 @@ fn compare_with_registration(
     let registration = image.broker(broker_id);
     let has_missing_dir = registration
         .is_some_and(|broker| broker.log_dirs.iter().any(|id| !opened_ids.contains(id)));
-    report_missing_dirs(broker_id, image, &opened_ids, logs);
+    let reported = report_missing_dirs(broker_id, image, &opened_ids, logs);
     let mut added = opened_ids;
     added.retain(|id| registration.is_some_and(|broker| !broker.log_dirs.contains(id)));
-    DirectoryChanges { has_missing_dir, added, has_newer_dir: false }
+    DirectoryChanges { has_missing_dir, added, reported, has_newer_dir: false }
 }
 
 /// The operator may have moved the log to another directory.
@@ -212,13 +212,13 @@ fn verify_flushed_topics(
     topics
 }
 
-/// Logs an error for each missing directory that holds the only log of some partition.
+/// Logs an error for each missing directory that holds the only log of some partition, and returns their ids.
 fn report_missing_dirs(
     broker_id: BrokerId,
     image: &Image,
     opened_ids: &[Uuid],
     logs: &LogsByPartition,
-) {
+) -> BTreeSet<Uuid> {
     let mut missing: BTreeMap<Uuid, Vec<TopicPartition>> = BTreeMap::new();
     for topic in image.topics().iter() {
         for (index, partition) in &topic.partitions {
@@ -236,7 +236,7 @@ fn report_missing_dirs(
             }
         }
     }
-    for (directory_id, partitions) in missing {
+    for (&directory_id, partitions) in &missing {
         let first = &partitions[0];
         if directory_id == LOST_DIRECTORY_ID {
             // Kafka before 3.7 records no directory ids, so a log in a missing directory looks the
@@ -255,6 +255,7 @@ fn report_missing_dirs(
             );
         }
     }
+    missing.into_keys().collect()
 }
 
 /// The config that a log is loaded with. The log of an unknown topic is treated as compacted,

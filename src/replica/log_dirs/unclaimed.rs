@@ -94,6 +94,8 @@ pub(super) struct DirectoryChanges {
     pub has_missing_dir: bool,
     /// The ids of those that the registration lacks.
     pub added: Vec<Uuid>,
+    /// The ids of the missing ones for which an error was logged.
+    pub reported: BTreeSet<Uuid>,
     /// One has seen a registration, a partition or a leader epoch that the metadata has lost.
     pub has_newer_dir: bool,
 }
@@ -163,7 +165,7 @@ impl UnclaimedLogs {
             created.is_none() && claim.may_be_offline(self.changes.has_missing_dir);
         let mut candidates = self.logs.remove(&claim.name).unwrap_or_default();
         if may_be_offline && !claim.is_replicated() {
-            claim.discard_abandoned(&mut candidates);
+            claim.discard_abandoned(&mut candidates, &mut self.changes.reported);
         }
         let (mut current, future) = claim.select_logs(candidates, may_be_offline);
         if let Some(current) = &mut current {
@@ -462,8 +464,14 @@ impl LogClaim<'_> {
 
     /// Removes the empty logs of creations that went on in another directory, and that a crash kept
     /// from being undone. They would hide the records there.
-    fn discard_abandoned(&self, logs: &mut Vec<UnclaimedLog>) {
-        if !logs.is_empty() && logs.iter().all(|it| it.is_unused) {
+    fn discard_abandoned(&self, logs: &mut Vec<UnclaimedLog>, reported_dirs: &mut BTreeSet<Uuid>) {
+        // The startup has reported only the partitions that it knew, and that had no log of their name.
+        let has_no_log = logs.iter().all(|it| it.topic_id.is_some_and(|id| id != self.topic_id));
+        let is_unreported = has_no_log
+            && self.is_dir_gone()
+            && !self.log_dirs.has_offline_dirs()
+            && reported_dirs.insert(self.assigned_id);
+        if is_unreported || (!logs.is_empty() && logs.iter().all(|it| it.is_unused)) {
             tracing::error!(
                 partition = %self.name,
                 "a partition is offline because its records may be in a log directory that is \

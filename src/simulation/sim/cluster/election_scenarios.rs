@@ -123,6 +123,24 @@ fn the_last_replica_in_sync_leads_again_after_one_start_without_its_volume() {
 }
 
 #[test]
+fn a_broker_names_the_partition_that_was_created_while_it_had_another_volume() {
+    run(Topology::new(&[2], &[1]), async |cluster| {
+        let topic_id = cluster.fill_topic("t").await;
+        cluster.stop(&[1]).await;
+        let volume = cluster.unmount(1).await;
+        cluster.start_only(&[1]).await;
+        cluster.delete_topic(topic_id).await;
+        cluster.fill_topic("t").await;
+        cluster.stop(&[1]).await;
+        cluster.mount(1, volume).await;
+        let old_lines = cluster.warnings.count();
+        cluster.start_only(&[1]).await;
+        let lines = cluster.warnings.after(old_lines, 1);
+        assert!(lines.iter().any(|it| it.contains("unclean election") && it.contains("t-0")));
+    });
+}
+
+#[test]
 fn epochs_rise_above_those_of_the_logs_after_the_metadata_alone_was_restored() {
     run(Topology::new(&[4], &[1, 2, 3]).replicated(3, 2), async |cluster| {
         cluster.fill_topic("t").await;

@@ -48,7 +48,7 @@ impl SimCluster {
         topic_id
     }
 
-    async fn delete_topic(&self, topic_id: Uuid) {
+    pub async fn delete_topic(&self, topic_id: Uuid) {
         let mut client = self.client();
         client.insist();
         topics::delete(&mut client, Destination::AnyBroker, topic_id).await;

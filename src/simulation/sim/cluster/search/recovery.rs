@@ -152,7 +152,13 @@ impl Run<'_> {
             offline.map(|(topic, index, _)| PartitionKey { topic_id: topic.id.0, index }),
         );
         keys.retain(|key| {
-            observer.has_lost_metadata() || observer.records[*key].may_need_election()
+            let partition = &observer.records[*key];
+            // It was created while its only broker had another volume, which may have got records.
+            let is_on_other_disk = matches!(partition.registration.replicas[..], [id]
+                if observer.may_exit(id.0) && !image.has_online_replica(&partition.registration, id));
+            observer.has_lost_metadata()
+                || partition.may_need_election()
+                || (is_on_other_disk && partition.history.end() == 0)
         });
         if !keys.is_empty()
             && (is_advised("leader-election") || is_advised("until an unclean election"))
