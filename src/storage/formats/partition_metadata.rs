@@ -299,6 +299,14 @@ mod tests {
     }
 
     #[test]
+    fn the_line_of_a_mirrors_cut_keeps_its_form() {
+        let source_cut_ms = Some(1_700_000_000_000);
+        let state = LogState { copy_id: Some(5), source_cut_ms, ..LogState::default() };
+        let line = "\ncut_to_source_ms: 0000001700000000000 crc32c=2b58d704\n";
+        assert!(state.encode(TopicId::NONE).ends_with(line));
+    }
+
+    #[test]
     fn the_file_matches_kafka_and_round_trips() {
         let id: TopicId = "TwABAgMEBQYHCAkKCwwNDg".parse().expect("an id");
         let text = encode_partition_metadata(id);
