@@ -151,15 +151,14 @@ impl Run<'_> {
         let mut keys = Vec::from_iter(
             offline.map(|(topic, index, _)| PartitionKey { topic_id: topic.id.0, index }),
         );
-        keys.retain(|key| {
-            let partition = &observer.records[*key];
+        let may_need_election = |key: PartitionKey| {
+            let partition = &observer.records[key];
             // It was created while its only broker had another volume, which may have got records.
             let is_on_other_disk = matches!(partition.registration.replicas[..], [id]
                 if observer.may_exit(id.0) && !image.has_online_replica(&partition.registration, id));
-            observer.has_lost_metadata()
-                || partition.may_need_election()
-                || (is_on_other_disk && partition.history.end() == 0)
-        });
+            partition.may_need_election() || (is_on_other_disk && partition.history.end() == 0)
+        };
+        keys.retain(|key| observer.has_lost_metadata() || may_need_election(*key));
         if !keys.is_empty()
             && (is_advised("leader-election") || is_advised("until an unclean election"))
         {
