@@ -159,12 +159,17 @@ pub async fn verify_states(new: &mut SimCluster, keys: &[PartitionKey], states: 
     for (key, state) in keys.iter().zip(states) {
         let Some(cleanup) = state.manifest.cleanup else { continue };
         let (start, end) = (state.manifest.start_offset, state.manifest.end_offset);
-        let (offsets, mut found) = read_partition(new, *key, start).await;
-        assert_eq!(
-            offsets.end,
-            end + state.manifest.open_txns().len() as Offset,
-            "a restore to a point has another end"
-        );
+        let log_end = end + state.manifest.open_txns().len() as Offset;
+        // As in Kafka, a leader that has just restarted serves with a high watermark that lags.
+        let deadline = new.clock.deadline_in(RECOVERY_TIME);
+        let (offsets, mut found) = loop {
+            let (offsets, found) = read_partition(new, *key, start).await;
+            if offsets.end >= log_end || new.clock.now() >= deadline {
+                break (offsets, found);
+            }
+            new.clock.sleep(SECOND).await;
+        };
+        assert_eq!(offsets.end, log_end, "a restore to a point has another end");
         let may_expire =
             cleanup.retention_bytes >= 0 || (0..3_600_000).contains(&cleanup.retention_ms);
         assert!(
