@@ -458,12 +458,14 @@ impl PartitionModel {
                 || has_whole_peer
                 || seen.log.segment_to_repair_before_gaps().is_some()
         };
+        // A lost segment is repaired even if later records have displaced all of its own.
+        let has_hole = !flaws.is_empty() || !seen.log.corrupt_segments().is_empty();
         if awaits_repair
             && (is_unreadable
                 || has_bad_bytes(seen.disk, seen.log)
                 || !self.has_whole_tail(seen)
                 || now.start_offset > self.start_max
-                || !flaws.is_empty() && can_be_repaired())
+                || has_hole && can_be_repaired())
         {
             return self.check_batches(seen, 0);
         }
