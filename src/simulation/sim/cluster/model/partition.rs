@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use kafka_protocol::messages::fetch_response::PartitionData;
+use uuid::Uuid;
 
 use super::super::topology::NodeId;
 use super::batch::Batch;
@@ -17,7 +18,7 @@ use crate::sim::model::RecordValue;
 use crate::sim::txns::{READ_COMMITTED, visit_committed};
 use ottla_base::common::{LeaderEpoch, Offset, ProducerId};
 use ottla_config::TopicConfig;
-use ottla_metadata::PartitionRegistration;
+use ottla_metadata::{LOST_DIRECTORY_ID, PartitionRegistration};
 
 #[derive(Clone, Default)]
 pub struct PartitionModel {
@@ -56,6 +57,8 @@ pub struct PartitionModel {
     pub(super) lost_markers: BTreeMap<RecordValue, Offset>,
     /// Since the partition was last whole, something may have changed its ISR.
     pub has_failovers: bool,
+    /// How often a replica has left a directory for another, or for another broker.
+    pub move_count: usize,
     /// Tiering may be turned off, which deletes what was evicted.
     pub may_leave_bucket: bool,
     /// A test's reset is deleting all that is committed.
@@ -185,6 +188,11 @@ impl PartitionModel {
         assert!(is_leader_in_sync, "the leader is outside the ISR\n{self}");
         let are_replicas = isr.iter().chain(elr).all(|id| replicas.contains(id));
         assert!(are_replicas, "the ISR or the ELR is beyond the replicas\n{self}");
+        let is_left = |id: &Uuid| {
+            !id.is_nil() && *id != LOST_DIRECTORY_ID && !registration.directories.contains(id)
+        };
+        let has_lost_dir = registration.directories.contains(&LOST_DIRECTORY_ID);
+        self.move_count += usize::from(!has_lost_dir && before.directories.iter().any(is_left));
         if !isr.is_empty() || !elr.is_empty() {
             self.electable = isr.iter().chain(elr).map(|id| id.0).collect();
         }

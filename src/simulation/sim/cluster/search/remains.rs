@@ -24,6 +24,7 @@ struct HeldLog {
     batches: BTreeMap<Offset, Batch>,
     holder: BrokerId,
     dir: Option<PathBuf>,
+    move_count: usize,
 }
 
 fn log_dir(cluster: &SimCluster, holder: BrokerId, name: &str) -> Option<PathBuf> {
@@ -56,19 +57,23 @@ impl Remains {
                 });
                 let batches = found.into_iter().map(|it| (it.header.base_offset, it)).collect();
                 let dir = log_dir(cluster, *id, &partition.name);
-                logs.push(HeldLog { key, name: partition.name.clone(), batches, holder: *id, dir });
+                let (name, move_count) = (partition.name.clone(), partition.move_count);
+                logs.push(HeldLog { key, name, batches, holder: *id, dir, move_count });
             }
         }
         Self(logs)
     }
 
     pub fn verify(self, cluster: &SimCluster, demand: Demand) {
-        for HeldLog { key, name, mut batches, holder, dir } in self.0 {
+        for HeldLog { key, name, mut batches, holder, dir, move_count } in self.0 {
+            let mut has_moved = log_dir(cluster, holder, &name) != dir;
             if let Some(partition) = cluster.observer().records.get_mut(key) {
                 // A reassignment deletes the log, with its unconfirmed cuts.
                 if !partition.registration.replicas.contains(&holder) {
                     continue;
                 }
+                // It may have moved back since.
+                has_moved |= partition.move_count >= move_count + 2;
                 // Retention goes on in the part of a log that the history has lost.
                 let wall_ms = cluster.wall_ms(holder.0);
                 batches.retain(|offset, it| {
@@ -82,9 +87,7 @@ impl Remains {
             // Unconfirmed cuts do not follow their log to another disk.
             let names_cut =
                 |line: &String| line.contains(&name) && line.contains("unconfirmed.cut");
-            if log_dir(cluster, holder, &name) != dir
-                && cluster.warnings.of(holder.0).iter().any(names_cut)
-            {
+            if has_moved && cluster.warnings.of(holder.0).iter().any(names_cut) {
                 continue;
             }
             let files = files_of(cluster, &name);
