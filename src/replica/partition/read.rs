@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 
 use super::Partition;
-use super::cut::gap_start;
+use super::cut::{gap_start, kept_end};
 use super::followers::FollowerProgress;
 use super::purges::CompactionMarks;
 use super::state::{PartitionState, last_stable_offset};
@@ -506,7 +506,9 @@ fn certain_epoch_end(
     if !is_copied && params.fetch_offset <= certain_end {
         return Ok(epoch_end);
     }
-    let gap_start = gap_start(log, epoch_end).map_err(|it| ReplicaError::from_read_error(&it))?;
+    // Evicted records may hide a gap. Only a mirror's follower gives them up for that.
+    let gap_start = if is_copied { gap_start(log, epoch_end) } else { kept_end(log, epoch_end) };
+    let gap_start = gap_start.map_err(|it| ReplicaError::from_read_error(&it))?;
     Ok(gap_start.max(certain_end).min(epoch_end))
 }
 
