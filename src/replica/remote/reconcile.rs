@@ -23,7 +23,7 @@ use ottla_remote::{Chunk, Manifest, ManifestChange, RemoteError, Transaction, re
 use ottla_storage::{Completeness, History, Log, LogCopy, Reliance, Sequel};
 
 /// Up to where `log` is known to have the same records as the bucket.
-fn common_end(log: &Log, manifest: &Manifest) -> Offset {
+pub(super) fn common_end(log: &Log, manifest: &Manifest) -> Offset {
     let mut epoch_end = manifest.end_offset;
     for (epoch, start) in manifest.epochs().rev() {
         let own_end = log.end_offset_for_epoch(epoch).map_or(0, |(_, end)| end.min(epoch_end));
@@ -100,19 +100,15 @@ pub(super) fn contradicts(log: &Log, stable_offset: Offset, manifest: &Manifest)
     from < stable_offset && !continues(log, manifest)
 }
 
-/// What `log` can keep, and why it has to give up the rest. Its records from `doubtful_from` on may be
-/// uncommitted ones in a gap of the bucket, where the next epoch may have begun anywhere.
+/// What `log` can keep, and why it has to give up the rest. See [`Job::doubtful_from`].
 fn plan_truncation(
     log: &Log,
     manifest: &Manifest,
     hole: Option<Offset>,
     doubtful_from: Offset,
 ) -> (Offset, Truncation) {
-    let mut common_end = common_end(log, manifest);
-    if log.epoch_for_offset(common_end - 1) < manifest.last_epoch() {
-        common_end = common_end.min(doubtful_from.max(log.reliance().until));
-    }
-    let kept = log.as_copy().below(common_end.min(hole.unwrap_or(Offset::MAX)));
+    let common_end = common_end(log, manifest);
+    let kept = log.as_copy().below(common_end.min(doubtful_from).min(hole.unwrap_or(Offset::MAX)));
     // The bucket may have got what follows a hole from this very log.
     let reliance = if hole.is_some() { Reliance::NONE } else { log.reliance() };
     let is_lacking = kept.completeness(bucket_sequel(manifest, reliance)).is_lacking();
@@ -287,7 +283,7 @@ impl Job<'_> {
         manifest: &Arc<Manifest>,
         hole: Option<Offset>,
     ) -> Result<bool, TierError> {
-        let (compared, doubtful_from) = (manifest.clone(), self.doubtful_from().await?);
+        let (compared, doubtful_from) = (manifest.clone(), self.doubtful_from(manifest).await?);
         let comparison = self.storage.with_log(self.log, move |log, _| {
             Ok((hole.is_some() || !continues(log, &compared)).then(|| {
                 (
@@ -316,15 +312,6 @@ impl Job<'_> {
             self.skip_to(History { end_offset: history.start_offset, ..history }, manifest).await?;
         }
         self.download(manifest).await
-    }
-
-    /// See [`plan_truncation`].
-    async fn doubtful_from(&self) -> Result<Offset, TierError> {
-        let partition = self.log.partition.clone();
-        if !partition.was_replicated() || !partition.config().cleanup_policy.compact {
-            return Ok(Offset::MAX);
-        }
-        self.storage.on_disk(partition.dir_index(), move || Ok(partition.high_watermark())).await
     }
 
     async fn cut(&self, position: FetchPosition, truncation: Truncation) -> Result<(), TierError> {
@@ -376,11 +363,20 @@ impl Job<'_> {
     }
 
     async fn download_chunk(&self, manifest: &Manifest, offset: Offset) -> Result<(), TierError> {
+        let Some((chunk, _memory)) = self.read_current_chunk(manifest, offset).await? else {
+            return Ok(());
+        };
+        self.append(chunk.batches.clone(), manifest).await?;
+        self.store_start_within(&chunk, offset).await
+    }
+
+    /// Like [`Self::read_chunk`], but the chunk counts as lost only while the bucket has `manifest`.
+    pub(super) async fn read_current_chunk(
+        &self,
+        manifest: &Manifest,
+        offset: Offset,
+    ) -> Result<Option<(Chunk, SemaphorePermit<'_>)>, TierError> {
         match self.read_chunk(manifest, offset).await {
-            Ok(Some((chunk, _memory))) => {
-                self.append(chunk.batches.clone(), manifest).await?;
-                self.store_start_within(&chunk, offset).await
-            }
             // A directory that is not mounted lacks the manifest too.
             Err(loss) if is_lost_object(&loss) => {
                 match self.storage.read_manifest(self.log).await {
@@ -388,7 +384,7 @@ impl Job<'_> {
                     _ => Err(TierError::Postponed),
                 }
             }
-            result => result.map(drop),
+            result => result,
         }
     }
 

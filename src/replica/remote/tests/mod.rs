@@ -2,6 +2,7 @@
 
 mod backup;
 mod damage;
+mod epoch_gap;
 mod mirror;
 mod points;
 mod reads;

@@ -21,7 +21,7 @@ impl TieredNode {
         chunk.aborted_txns.iter().map(|it| it.producer_id).collect()
     }
 
-    fn lose_chunk(&self, offset: Offset) {
+    pub(super) fn lose_chunk(&self, offset: Offset) {
         let has_offset = |bytes: &Bytes| bytes.starts_with(&offset.to_be_bytes());
         let count = self.keys("").len();
         self.store.with_objects(|all| all.retain(|_, bytes| !has_offset(bytes)));
@@ -437,47 +437,6 @@ async fn a_download_that_bridges_a_lost_chunk_also_fills_an_earlier_gap() {
         shorten_segment(9, 1500)(files);
     };
     assert_eq!(it.restart(damage).await.read(0).await, "abcdefghij");
-}
-
-/// Appends records with the given offsets, epochs and keys, as a follower of broker 2.
-fn follow_records(it: &mut TieredNode, records: &[(Offset, i32, u8)], high_watermark: Offset) {
-    it.node.apply([partition_change(1, 0, 2, Some(&[1, 2]))]);
-    let (partition, follower) = (it.node.partition(0), &it.node.replicas.follower);
-    for &(offset, epoch, key) in records {
-        let FollowerStep::Fetch { position, .. } = follower.next_step(&partition) else {
-            panic!("the replica does not follow")
-        };
-        let mut batch = BatchBuilder::new(offset).leader_epoch(LeaderEpoch(epoch));
-        batch.push(NOW_MS, Some(&[key]), Some(&[0; 1000]), &[]);
-        let reliance = Reliance { until: 6, epoch: Some(LeaderEpoch(1)) };
-        let records =
-            LeaderRecords { batches: &batch.build(), high_watermark, start_offset: 0, reliance };
-        assert!(follower.append(&partition, &mut { position }, &records));
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_elected_replica_gives_up_its_uncommitted_records_in_a_gap_of_the_bucket() {
-    let replicated = || {
-        let mut setup = setup("compact");
-        setup.records.push(partition_record(1, 0, 2, &[1, 2]));
-        setup
-    };
-    let mut copier = replicated().start().await;
-    follow_records(&mut copier, &[(0, 0, b'a'), (5, 1, b'k')], 6);
-    copier.node.apply([partition_change(1, 0, 1, Some(&[1]))]);
-    copier.settle().await;
-    assert_eq!(copier.in_bucket().await, 0..6);
-    let mut it = replicated().start_on(copier.store.clone());
-    drop(copier);
-    follow_records(&mut it, &[(0, 0, b'a'), (1, 0, b'x'), (2, 0, b'y')], 1);
-    it.node.apply([partition_change(1, 0, 2, Some(&[2]))]);
-    let mut election = partition_change(1, 0, 1, Some(&[1]));
-    if let MetadataRecord::PartitionChange(it) = &mut election {
-        it.leader_recovery_state = 1;
-    }
-    it.node.apply([election]);
-    assert_eq!([it.read(0).await, it.read_bucket().await], ["ak", "ak"]);
 }
 
 #[tokio::test(start_paused = true)]

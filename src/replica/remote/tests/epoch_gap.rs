@@ -1,0 +1,99 @@
+//! A replica whose records may lie in the gap before an epoch, against the bucket and a tiered leader.
+
+use super::backup::setup;
+use super::*;
+use crate::{FollowerStep, LeaderRecords, Reliance};
+use ottla_base::common::LeaderEpoch;
+use ottla_protocol::records::metadata::MetadataRecord;
+
+/// An offset, a leader epoch and a key.
+type Record = (Offset, i32, u8);
+
+fn replicated(mut setup: TieredSetup) -> TieredSetup {
+    setup.records.push(partition_record(1, 0, 2, &[1, 2]));
+    setup
+}
+
+fn in_epoch_0(keys: &[u8]) -> Vec<Record> {
+    Vec::from_iter((0..).zip(keys).map(|(offset, key)| (offset, 0, *key)))
+}
+
+/// Appends records as a follower of broker 2.
+fn follow_records(it: &mut TieredNode, records: &[Record], high_watermark: Offset) {
+    it.node.apply([partition_change(1, 0, 2, Some(&[1, 2]))]);
+    let (partition, follower) = (it.node.partition(0), &it.node.replicas.follower);
+    for &(offset, epoch, key) in records {
+        let FollowerStep::Fetch { position, .. } = follower.next_step(&partition) else {
+            panic!("the replica does not follow")
+        };
+        let mut batch = BatchBuilder::new(offset).leader_epoch(LeaderEpoch(epoch));
+        batch.push(NOW_MS, Some(&[key]), Some(&[0; 1000]), &[]);
+        let reliance = Reliance { until: 6, epoch: Some(LeaderEpoch(1)) };
+        let records =
+            LeaderRecords { batches: &batch.build(), high_watermark, start_offset: 0, reliance };
+        assert!(follower.append(&partition, &mut { position }, &records));
+    }
+}
+
+/// A replica without records, whose backup another one has filled.
+async fn start_with_backup(records: &[Record]) -> TieredNode {
+    let end_offset = records[records.len() - 1].0 + 1;
+    let mut copier = replicated(setup("compact")).start().await;
+    follow_records(&mut copier, records, end_offset);
+    copier.node.apply([partition_change(1, 0, 1, Some(&[1]))]);
+    copier.settle().await;
+    assert_eq!(copier.in_bucket().await, 0..end_offset);
+    replicated(setup("compact")).start_on(copier.store.clone())
+}
+
+fn elect_uncleanly(it: &mut TieredNode) {
+    it.node.apply([partition_change(1, 0, 2, Some(&[2]))]);
+    let mut election = partition_change(1, 0, 1, Some(&[1]));
+    if let MetadataRecord::PartitionChange(it) = &mut election {
+        it.leader_recovery_state = 1;
+    }
+    it.node.apply([election]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_elected_replica_gives_up_its_uncommitted_records_in_a_gap_of_the_bucket() {
+    for (own, policy) in [("axy", "compact"), ("astuvwxy", "compact"), ("axy", "delete")] {
+        let mut it = start_with_backup(&[(0, 0, b'a'), (5, 1, b'k')]).await;
+        follow_records(&mut it, &in_epoch_0(own.as_bytes()), 1);
+        it.configure("cleanup.policy", policy);
+        elect_uncleanly(&mut it);
+        assert_eq!([it.read(0).await, it.read_bucket().await], ["ak", "ak"], "{own}, {policy}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_above_the_high_watermark_stand_in_for_a_lost_chunk() {
+    let own = in_epoch_0(b"abcdefghi");
+    let uploaded = [own.as_slice(), &[(9, 1, b'j')]].concat();
+    for (high_watermark, hole, lost) in [(3, None, 3), (3, None, 6), (8, Some(0), 3)] {
+        let mut it = start_with_backup(&uploaded).await;
+        follow_records(&mut it, &own, high_watermark);
+        it.lose_chunk(lost);
+        it.node.partition(0).with_log_mut(|log| log.set_damaged_from(hole));
+        elect_uncleanly(&mut it);
+        it.sleep(30).await;
+        assert_eq!(it.read(0).await, "abcdefghij", "{high_watermark}, {hole:?}, {lost}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_takes_its_evicted_records_for_no_gap() {
+    let mut it = replicated(TieredSetup::default()).start().await;
+    // After an early gap, the log no longer counts as never compacted.
+    follow_records(&mut it, &[0, 2, 3, 4, 5, 6].map(|offset| (offset, 0, b'a')), 7);
+    it.node.apply([partition_change(1, 0, 1, Some(&[1]))]);
+    it.fill(2).await;
+    assert_eq!(it.settle().await, [0, 7, 9]);
+
+    let mut params = it.node.fetch_params(&[(0, 7, 1 << 20)]);
+    params.reader = it.node.follower_reader(2);
+    params.partitions[0].last_fetched_epoch = Some(LeaderEpoch(0));
+    params.partitions[0].high_watermark = 5;
+    let read = it.node.replicas.reader.fetch(params).await.partitions.remove(0).result.unwrap();
+    assert_eq!(read.diverging_epoch, None);
+}
