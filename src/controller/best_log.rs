@@ -121,9 +121,12 @@ impl<'a> LogSurvey<'a> {
 
     /// Another replica beats the last members only if it has all that the best of them has.
     fn best_report(&self) -> Option<(BrokerId, &'a LogReport)> {
+        // Damage at offset 0 gives a log the position of an empty one. A closed mirror would keep that
+        // hole, while an empty one is copied again.
+        let has_records = |log: &LogReport| log.highest_epoch.0 >= 0 && !self.partition.is_closed();
         let best_of = |is_candidate: &dyn Fn(BrokerId, &LogReport) -> bool| {
             let candidates = self.reports().rev().filter(|(id, log)| is_candidate(*id, log));
-            candidates.max_by_key(|(_, log)| (log.position(), !log.is_damaged))
+            candidates.max_by_key(|(_, log)| (log.position(), has_records(log), !log.is_damaged))
         };
         let member = best_of(&|id, _| self.is_last_member(id));
         best_of(&|id, log| member.is_none_or(|(best, its_log)| id == best || log.covers(its_log)))

@@ -297,6 +297,24 @@ fn a_damaged_sole_replica_still_leads_while_those_that_are_being_added_have_noth
 }
 
 #[test]
+fn a_log_that_has_lost_its_first_records_beats_an_empty_one() {
+    let mut fixture = fixture("1");
+    fixture.reassign(Some(&[1]));
+    // The second one leaves node 2 among the replicas, although it never had a record.
+    fixture.reassign(Some(&[1, 2]));
+    fixture.reassign(Some(&[1, 3]));
+    fixture.register_again(1);
+    fixture.report_damage(1);
+    let highest_epoch = LeaderEpoch(0);
+    fixture.report(1, LogReport { is_damaged: true, highest_epoch, ..fixture.log(&[]) });
+    fixture.keep_alive(&[1]);
+    [2, 3].into_iter().for_each(|id| fixture.report(id, fixture.log(&[])));
+    assert_eq!(fixture.leader(), None);
+    assert_eq!(fixture.elect(1), 0);
+    assert_eq!(fixture.leader(), Some(1));
+}
+
+#[test]
 fn a_broker_that_was_gone_earlier_is_awaited_only_if_committed_records_are_missing() {
     for (high_watermark, expected) in [(100, Some(1)), (101, None)] {
         let mut fixture = fixture("1");
