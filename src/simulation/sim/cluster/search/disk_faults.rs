@@ -363,6 +363,10 @@ impl Run<'_> {
     /// Takes from the bucket a chunk that has just the batches of a segment on the node's disk.
     fn hide_spare_chunk(&self, node: NodeId, partition: &str) -> Option<()> {
         let store = self.cluster.store.as_ref()?;
+        // A replica that was added while the node stopped may win an election without that segment.
+        let is_sole =
+            |it: &mut PartitionModel| it.name == partition && it.registration.replicas.len() == 1;
+        self.cluster.observer().records.iter_mut().any(is_sole).then_some(())?;
         let segment = self.pick_any(self.cluster.segments(node, partition))?;
         let batches = self.cluster.disk(node).peek(&segment, |bytes| bytes.to_vec())?;
         let is_spare = |chunk: &[u8]| {
