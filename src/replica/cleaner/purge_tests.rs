@@ -494,16 +494,3 @@ async fn a_move_keeps_the_mark_of_a_mirrors_cut() {
     assert!(matches!(partition.promote_future(NOW_MS, |_| Ok(()), drop), Ok(Some(()))));
     assert!(partition.with_log(|log| log.source_cut_ms()).unwrap().is_some());
 }
-
-#[tokio::test(start_paused = true)]
-async fn a_follower_names_the_records_that_it_has_relied_on_as_committed() {
-    let node = start_empty(2, &[2]);
-    // This high watermark stands for the checkpoint that a crash has left.
-    for offset in [0, 2, 3, 4, 5, 6] {
-        replicate_with_high_watermark(&node, 4, |_| record(offset, "k", Some("v")));
-    }
-    let partition = node.partition(0);
-    assert_eq!(partition.with_log(|log| log.reliance().until).unwrap(), 7);
-    let step = node.replicas.follower.next_step(&partition);
-    assert!(matches!(step, FollowerStep::Fetch { high_watermark: 7, .. }), "{step:?}");
-}

@@ -109,7 +109,7 @@ impl Partition {
                 _ => FollowerStep::Fetch {
                     position,
                     start_offset: log.start_offset(),
-                    high_watermark: state.certain_end(),
+                    high_watermark: state.high_watermark(),
                     awaited: awaited_records(state, log, self.broker_id),
                 },
             }

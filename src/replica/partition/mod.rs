@@ -230,11 +230,6 @@ impl Partition {
         self.with_state(|state, _| state.high_watermark())
     }
 
-    /// See [`PartitionState::certain_end`].
-    pub(crate) fn certain_end(&self) -> Offset {
-        self.with_state(|state, _| state.certain_end())
-    }
-
     pub(crate) fn dir_index(&self) -> usize {
         self.dir_index.load(Ordering::Acquire)
     }

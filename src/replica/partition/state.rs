@@ -328,13 +328,6 @@ impl PartitionState {
         self.high_watermark.max(self.committed_before_start)
     }
 
-    /// Up to where the log's own records are known to be committed. After a crash, compaction may have
-    /// relied on more of them than the checkpoint of the high watermark covers.
-    pub fn certain_end(&self) -> Offset {
-        let relied_on = self.log().map_or(0, |log| log.reliance().until.min(log.end_offset()));
-        self.high_watermark.max(relied_on)
-    }
-
     /// Whether the high watermark may still be below the one that the previous leader exposed.
     pub fn is_high_watermark_lagging(&self) -> bool {
         self.isr_entry_offset() > self.high_watermark

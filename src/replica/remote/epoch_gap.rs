@@ -10,6 +10,7 @@ use super::stand_in::{LOSS_PAUSES, is_lost_object};
 use ottla_base::common::Offset;
 use ottla_protocol::batch::batches;
 use ottla_remote::{Manifest, retry};
+use ottla_storage::Reliance;
 
 impl Job<'_> {
     /// From where the log's records lie in such a gap, and are not known to be committed.
@@ -23,16 +24,21 @@ impl Job<'_> {
         if !partition.was_replicated() || log.mode().is_tiered() {
             return Ok(Offset::MAX);
         }
-        let certain_end =
-            storage.on_disk(partition.dir_index(), move || Ok(partition.certain_end())).await?;
+        let high_watermark =
+            storage.on_disk(partition.dir_index(), move || Ok(partition.high_watermark())).await?;
         let compared = manifest.clone();
-        let next_epoch = storage.with_log(log, move |log, _| {
+        let comparison = storage.with_log(log, move |log, _| {
             let common_end = common_end(log, &compared);
             let common_epoch = log.epoch_for_offset(common_end - 1);
             let next_epoch = compared.epochs().find(|(epoch, _)| Some(*epoch) > common_epoch);
-            Ok(next_epoch.filter(|_| certain_end < common_end))
+            // A crash leaves an old high watermark. A reliance without an epoch may be a guess.
+            let Reliance { until, epoch } = log.reliance();
+            let certain_end = high_watermark.max(epoch.map_or(0, |_| until));
+            Ok(next_epoch
+                .filter(|_| certain_end < common_end)
+                .map(|(_, start)| (certain_end, start)))
         });
-        let Some((_, epoch_start)) = next_epoch.await? else { return Ok(Offset::MAX) };
+        let Some((certain_end, epoch_start)) = comparison.await? else { return Ok(Offset::MAX) };
         Ok(self.find_gap_start(manifest, epoch_start).await?.max(certain_end))
     }
 
