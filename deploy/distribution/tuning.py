@@ -14,10 +14,8 @@ from image.debian import output_of
 from .cross import cross_binary, cross_command, install_tools, run
 from .platforms import LINUX_X86_64, MUSL_X86_64, Platform
 
-CLIENT = "confluent-kafka==2.16.1"
+CLIENT = "confluent-kafka==2.16.2"
 FOLDER = TARGET / "tuning"
-# From Rust 1.90 on, x86-64 Linux links with LLD.
-RUST_MINOR_MIN = 90
 
 
 def kit_binary(platform: Platform) -> Path:
@@ -28,8 +26,6 @@ def kit_binary(platform: Platform) -> Path:
 
 def tuned_binary(kit_platform: Platform | None = None) -> Path:
     """By default it is for the image and the tarball. The first call installs the training's clients, and LLVM's tools."""
-    if int(output_of("rustc", "--version", cwd=REPOSITORY).split(".")[1]) < RUST_MINOR_MIN:
-        sys.exit(f"error: the tuned binary needs Rust 1.{RUST_MINOR_MIN} or later")
     if not shutil.which("go"):
         sys.exit("error: the training of the tuned binary needs Go")
     fleet = output_of(REPOSITORY / "benches/fleet/build").strip()

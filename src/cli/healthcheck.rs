@@ -124,7 +124,8 @@ async fn list_apis(stream: &mut Stream) -> io::Result<Vec<i16>> {
         Err(_) => return Err(invalid_response("the ApiVersions response is truncated")),
     }
     // The list follows the error code and its length, with a key and two versions in each entry.
-    Ok(versions.get(6..).unwrap_or_default().chunks_exact(6).map(|mut api| api.get_i16()).collect())
+    let (apis, _) = versions.get(6..).unwrap_or_default().as_chunks::<6>();
+    Ok(apis.iter().map(|api| api.as_slice().get_i16()).collect())
 }
 
 async fn probe(stream: &mut Stream) -> io::Result<String> {

@@ -181,7 +181,7 @@ impl MemoryPoolState {
             let limit = if bytes <= MEDIUM_BYTES { max.saturating_add(max / 2) } else { max };
             (after <= limit || used <= max / 2).then_some(after)
         };
-        self.used_bytes.fetch_update(SeqCst, SeqCst, fits).ok()?;
+        self.used_bytes.try_update(SeqCst, SeqCst, fits).ok()?;
         Some(MemoryCharge { pool: self.clone(), bytes, share: None })
     }
 

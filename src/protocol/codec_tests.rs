@@ -18,28 +18,6 @@ use super::wire::{
 };
 use ottla_base::env::{FileSlice, Files, OpenMode};
 
-/// The latest request and response versions that kafka-protocol implements for `key`.
-fn library_max_versions(key: ApiKey) -> (i16, i16) {
-    match key {
-        ApiKey::OffsetCommit | ApiKey::OffsetFetch => (9, 10),
-        ApiKey::ListOffsets => (10, 10),
-        ApiKey::WriteTxnMarkers => (1, 1),
-        ApiKey::TxnOffsetCommit => (5, 5),
-        ApiKey::ApiVersions => (4, 4),
-        ApiKey::DeleteGroups => (2, 2),
-        ApiKey::DescribeLogDirs => (4, 4),
-        ApiKey::BrokerHeartbeat => (1, 1),
-        ApiKey::ShareFetch | ApiKey::ShareAcknowledge => (1, 1),
-        ApiKey::AddRaftVoter
-        | ApiKey::WriteShareGroupState
-        | ApiKey::ReadShareGroupStateSummary
-        | ApiKey::DescribeShareGroupOffsets => (0, 0),
-        // The library refuses null metrics, which Kafka reads.
-        ApiKey::PushTelemetry => (-1, 0),
-        _ => (i16::MAX, i16::MAX),
-    }
-}
-
 fn find_schema(name: &str) -> &'static MessageSchema {
     all_messages().into_iter().find(|message| message.schema.name == name).unwrap()
 }
@@ -47,29 +25,27 @@ fn find_schema(name: &str) -> &'static MessageSchema {
 #[test]
 fn samples_round_trip_through_kafka_protocol() {
     for spec in api::supported_apis() {
-        // The library does not know the keys of the latest Kafka.
+        // The library does not know Ottla's own keys.
         let Ok(library_key) = CrateKey::try_from(spec.key as i16) else { continue };
         let request = find_schema(&format!("{}Request", spec.key));
         let response = find_schema(&format!("{}Response", spec.key));
         for (version, seed) in
             (spec.min_version..=spec.max_version).flat_map(|v| (0..20).map(move |s| (v, s)))
         {
-            let (request_max, response_max) = library_max_versions(spec.key);
             let mut out = BytesMut::new();
-            if version <= request_max {
+            // The library refuses null metrics, which Kafka reads.
+            if spec.key != ApiKey::PushTelemetry {
                 let body = Bytes::from(generate_sample(request, version, seed, 3).bytes);
                 let mut rest = body.clone();
                 let decoded = RequestKind::decode(library_key, &mut rest, version).unwrap();
                 decoded.encode(&mut out, version).unwrap();
                 assert_eq!((out.split().freeze(), rest.len()), (body, 0), "{spec:?} {version}");
             }
-            if version <= response_max {
-                let body = Bytes::from(generate_sample(response, version, seed, 3).bytes);
-                let mut rest = body.clone();
-                let decoded = ResponseKind::decode(library_key, &mut rest, version).unwrap();
-                decoded.encode(&mut out, version).unwrap();
-                assert_eq!((out.split().freeze(), rest.len()), (body, 0), "{spec:?} {version}");
-            }
+            let body = Bytes::from(generate_sample(response, version, seed, 3).bytes);
+            let mut rest = body.clone();
+            let decoded = ResponseKind::decode(library_key, &mut rest, version).unwrap();
+            decoded.encode(&mut out, version).unwrap();
+            assert_eq!((out.split().freeze(), rest.len()), (body, 0), "{spec:?} {version}");
         }
     }
 }

@@ -1,5 +1,5 @@
 //! Validates a request body against the schema table before it is decoded, without allocating.
-//! Unguarded, a 4-byte Metadata body would make kafka-protocol reserve 154 GB. Any body that the
+//! Unguarded, kafka-protocol would reserve a whole struct for each byte of a body. Any body that the
 //! guard accepts decodes without error.
 //!
 //! The guard is as lenient as Kafka 4.4 was observed to be: it ignores bytes after the body, treats

@@ -4,7 +4,7 @@
 use allocation_counter::measure;
 use bytes::Bytes;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::api::{self, ApiKey};
 use super::guard::{GuardError, charge_max, check};
@@ -303,11 +303,11 @@ fn mutated_bodies_stay_within_the_charge() {
     for (key, version, _) in every_version() {
         for seed in 0..150 {
             let mut body = sample_request(key, version, seed, 4).bytes;
-            for _ in 0..random.gen_range(1..4) {
+            for _ in 0..random.random_range(1..4) {
                 if let Some(position) =
-                    body.len().checked_sub(1).map(|last| random.gen_range(0..=last))
+                    body.len().checked_sub(1).map(|last| random.random_range(0..=last))
                 {
-                    body[position] = random.r#gen();
+                    body[position] = random.random();
                 }
             }
             accepted += usize::from(check_and_decode(key, version, &body).is_ok());

@@ -3,7 +3,7 @@
 
 use bytes::BufMut;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::schema::{Field, FieldType, MessageSchema, Schema};
 use ottla_base::common::varint;
@@ -68,7 +68,7 @@ impl SampleGenerator {
             .fields
             .iter()
             .filter(|field| field.tag.is_some() && field.versions.contains(version))
-            .filter(|_| self.random.gen_bool(0.7))
+            .filter(|_| self.random.random_bool(0.7))
             .collect();
         tagged.sort_by_key(|field| field.tag);
         self.mark_length_field(LengthKind::TagCount);
@@ -90,7 +90,7 @@ impl SampleGenerator {
     fn write_field(&mut self, field: &Field) {
         let is_null = field.tag.is_none()
             && field.nullable.contains(self.version)
-            && self.random.gen_bool(0.2);
+            && self.random.random_bool(0.2);
         match field.kind {
             FieldType::Struct(schema) => {
                 if field.nullable.contains(self.version) {
@@ -101,7 +101,7 @@ impl SampleGenerator {
                 }
             }
             FieldType::Array(element) => {
-                let count = self.random.gen_range(1..=self.elements_max);
+                let count = self.random.random_range(1..=self.elements_max);
                 self.mark_length_field(LengthKind::ArrayLength);
                 self.write_length((!is_null).then_some(count));
                 for _ in 0..if is_null { 0 } else { count } {
@@ -116,7 +116,7 @@ impl SampleGenerator {
     }
 
     fn write_scalar(&mut self, kind: &FieldType, is_null: bool) {
-        let number = self.random.gen_range(1..100_u8);
+        let number = self.random.random_range(1..100_u8);
         let out = &mut self.sample.bytes;
         match kind {
             FieldType::Bool => out.put_u8(1),

@@ -95,7 +95,7 @@ impl Member {
         self: &Arc<Self>,
         attempts: &mut Attempts,
         started_at: Instant,
-    ) -> Result<Duration, Fatal<ReplicaKey>> {
+    ) -> Result<Duration, Box<Fatal<ReplicaKey>>> {
         if !is_voter(self.membership().membership(), self.key) {
             self.announce();
             return Ok(attempts.backoff.next_delay(JOIN_INTERVAL_MAX));
@@ -166,7 +166,7 @@ impl Member {
 
     /// Starts an election in a term after `term`, unless a leader or another candidate came first.
     /// Returns the time to allow for its further syncs.
-    async fn stand_after(&self, term: u64) -> Result<Option<Duration>, Fatal<ReplicaKey>> {
+    async fn stand_after(&self, term: u64) -> Result<Option<Duration>, Box<Fatal<ReplicaKey>>> {
         let _turn = self.raft_turn.lock().await;
         let Some(_voting) = self.promises.begin_vote(self.key) else { return Ok(None) };
         if term > self.term() {
@@ -232,7 +232,8 @@ impl Member {
     ///
     /// openraft 0.9 has no call for this. But it adopts the vote that comes with a snapshot before
     /// it finds that an empty one is not worth installing.
-    pub async fn enter_term(&self, term: u64) -> Result<(), Fatal<ReplicaKey>> {
-        self.raft.install_full_snapshot(vote_for_nobody(term), empty_snapshot()).await.map(drop)
+    pub async fn enter_term(&self, term: u64) -> Result<(), Box<Fatal<ReplicaKey>>> {
+        self.raft.install_full_snapshot(vote_for_nobody(term), empty_snapshot()).await?;
+        Ok(())
     }
 }

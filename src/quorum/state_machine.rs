@@ -53,7 +53,7 @@ impl StateMachineStore {
 
     /// Stands in for a snapshot file that cannot be read. No entry is applied meanwhile, so a full disk
     /// is not waited for.
-    async fn replace_snapshot(&self) -> Result<Snapshot<TypeConfig>, RaftStorageError> {
+    async fn replace_snapshot(&self) -> io::Result<Snapshot<TypeConfig>> {
         let capture = self.state.capture();
         if self.has_room_for(&capture.records).await {
             return self.save_capture(capture).await;
@@ -62,16 +62,11 @@ impl StateMachineStore {
         Ok(to_raft_snapshot(meta_of(&capture), &content))
     }
 
-    async fn save_capture(
-        &self,
-        capture: StateCapture,
-    ) -> Result<Snapshot<TypeConfig>, RaftStorageError> {
+    async fn save_capture(&self, capture: StateCapture) -> io::Result<Snapshot<TypeConfig>> {
         let meta = meta_of(&capture);
         let encode =
             move || checkpoint::encode(capture.id, &capture.records, capture.last_timestamp_ms);
-        let result = self.save_snapshot(meta, None, encode).await;
-        let (meta, content) =
-            result.map_err(|error| StorageIOError::write_snapshot(None, &error))?;
+        let (meta, content) = self.save_snapshot(meta, None, encode).await?;
         Ok(to_raft_snapshot(meta, &content))
     }
 
@@ -174,8 +169,12 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         while !self.store.has_room_for(&capture.records).await {
             self.store.clock.sleep(ROOM_CHECK_INTERVAL).await;
         }
-        self.store.save_capture(capture).await
+        self.store.save_capture(capture).await.map_err(snapshot_write_error)
     }
+}
+
+fn snapshot_write_error(error: io::Error) -> RaftStorageError {
+    StorageIOError::write_snapshot(None, &error).into()
 }
 
 fn meta_of(capture: &StateCapture) -> SnapshotMeta {
@@ -261,7 +260,7 @@ impl RaftStateMachine<TypeConfig> for StateMachineStore {
             }
             Err(error) => {
                 tracing::error!(%error, "cannot read the metadata snapshot, writing it anew");
-                self.replace_snapshot().await.map(Some)
+                self.replace_snapshot().await.map(Some).map_err(snapshot_write_error)
             }
         }
     }

@@ -109,7 +109,7 @@ pub(super) struct RaftRuntime;
 
 pub(super) struct RaftRng(Random);
 
-impl rand::RngCore for RaftRng {
+impl rand_of_openraft::RngCore for RaftRng {
     fn next_u32(&mut self) -> u32 {
         self.0.next_u64() as u32
     }
@@ -122,7 +122,7 @@ impl rand::RngCore for RaftRng {
         fill_random_bytes(self, out);
     }
 
-    fn try_fill_bytes(&mut self, out: &mut [u8]) -> Result<(), rand::Error> {
+    fn try_fill_bytes(&mut self, out: &mut [u8]) -> Result<(), rand_of_openraft::Error> {
         fill_random_bytes(self, out);
         Ok(())
     }

@@ -120,7 +120,8 @@ impl PartitionFilter {
             None => (bound(range, 0)?, bound(range, i32::MAX)?),
         };
         let topics = TopicFilter::new(Some(topics).filter(|topics| !topics.is_empty()))?;
-        Ok(Self { topics, partitions: vec![first..=last] })
+        let range = first..=last;
+        Ok(Self { topics, partitions: vec![range] })
     }
 
     fn matches(&self, partition: &TopicPartition) -> bool {

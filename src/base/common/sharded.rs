@@ -100,7 +100,7 @@ impl ShardedPermits {
     /// It may miss a permit that moves meanwhile.
     #[inline]
     pub fn try_take(&self) -> Option<ShardedPermit<'_>> {
-        let take = |free: &AtomicUsize| free.fetch_update(Relaxed, Relaxed, |it| it.checked_sub(1));
+        let take = |free: &AtomicUsize| free.try_update(Relaxed, Relaxed, |it| it.checked_sub(1));
         let own = self.0.local_index();
         // Workers start together, so their shards are neighbours.
         let neighbours =

@@ -190,7 +190,7 @@ impl CopyAccount {
     ) -> Option<CopyReservation> {
         let add_if_fits =
             |reserved: usize| Some(reserved + size_bytes).filter(|it| *it <= bytes_max);
-        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add_if_fits).ok()?;
+        self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, add_if_fits).ok()?;
         Some(CopyReservation { account: self.clone(), size_bytes })
     }
 }

@@ -152,7 +152,7 @@ impl BitnamiVariables {
             mechanism.is_some_and(|mechanism| mechanism.trim().starts_with("SCRAM"))
         };
         let nodes = [
-            Some(controller).filter(|_| uses_scram("controller")),
+            uses_scram("controller").then_some(controller),
             broker.filter(|_| uses_scram("inter.broker")),
         ];
         let mut scram_users = Vec::<Account>::new();

@@ -1,4 +1,4 @@
-//! ApiVersions (key 18). kafka-protocol supports it only up to version 4.
+//! ApiVersions (key 18).
 
 use crate::dsl::messages;
 

@@ -1,4 +1,4 @@
-//! DeleteGroups (key 42). kafka-protocol supports it only up to version 2.
+//! DeleteGroups (key 42).
 
 use crate::dsl::messages;
 

@@ -1,6 +1,5 @@
-//! DescribeLogDirs (key 35). kafka-protocol supports it only up to version 4. The tagged fields are
-//! Ottla's own, and tell whether a broker's disks have records that no log serves, and what they
-//! could evict.
+//! DescribeLogDirs (key 35). The tagged fields are Ottla's own, and tell whether a broker's disks
+//! have records that no log serves, and what they could evict.
 
 use crate::dsl::messages;
 

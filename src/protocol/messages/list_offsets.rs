@@ -1,4 +1,4 @@
-//! ListOffsets (key 2). kafka-protocol supports it only up to version 10.
+//! ListOffsets (key 2).
 
 use crate::dsl::messages;
 

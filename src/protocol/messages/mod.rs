@@ -1,6 +1,5 @@
 //! All supported requests and responses. The table at the end of this file selects the codec of
-//! each: Ottla's own on hot paths and where kafka-protocol lags behind Kafka 4.4, and the library's
-//! otherwise.
+//! each: Ottla's own, which hot paths and Ottla's tagged fields need, or that of kafka-protocol.
 //!
 //! Both kinds are plain structs with public fields, and a response of either is built from
 //! `default()` with its `with_…` methods. Only those of Produce and Fetch are struct literals, so

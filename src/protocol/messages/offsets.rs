@@ -1,5 +1,4 @@
-//! OffsetCommit and OffsetFetch (keys 8 and 9). kafka-protocol supports them only up to version 9,
-//! which has no topic ids.
+//! OffsetCommit and OffsetFetch (keys 8 and 9).
 
 use crate::dsl::messages;
 

@@ -1,5 +1,4 @@
-//! WriteTxnMarkers and TxnOffsetCommit (keys 27 and 28). kafka-protocol supports them only up to
-//! versions 1 and 5, which lack the transaction version (KIP-1228) and topic ids (KIP-1319).
+//! WriteTxnMarkers and TxnOffsetCommit (keys 27 and 28).
 
 use crate::dsl::messages;
 

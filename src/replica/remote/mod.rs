@@ -271,7 +271,7 @@ impl RemoteStorage {
     /// generation, whatever the other one deletes.
     async fn read_manifest(&self, log: &RemoteLog) -> Result<Manifest, RemoteError> {
         let keys = &self.config.load_full().remote;
-        let own = Some(Moment::Generation(log.generation)).filter(|_| log.generation > 0);
+        let own = (log.generation > 0).then_some(Moment::Generation(log.generation));
         log.folder.manifest_at(if keys.read_only { keys.moment() } else { own }).await
     }
 

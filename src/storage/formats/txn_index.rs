@@ -70,9 +70,10 @@ impl AbortedTxn {
 
 /// Decodes a file, which is ordered by marker offset. Returns `None` if it is corrupt.
 pub(crate) fn decode(bytes: &[u8]) -> Option<Vec<AbortedTxn>> {
-    let entries = bytes.chunks_exact(ENTRY_BYTES).map(AbortedTxn::decode);
+    let (whole, rest) = bytes.as_chunks::<ENTRY_BYTES>();
+    let entries = whole.iter().map(|entry| AbortedTxn::decode(entry));
     let entries: Vec<AbortedTxn> = entries.collect::<Option<_>>()?;
-    let is_valid = bytes.len().is_multiple_of(ENTRY_BYTES)
+    let is_valid = rest.is_empty()
         && entries.iter().all(AbortedTxn::is_plausible)
         && entries.is_sorted_by(|previous, next| previous.last_offset < next.last_offset);
     is_valid.then_some(entries)

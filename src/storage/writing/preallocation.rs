@@ -45,7 +45,7 @@ impl Log {
         let within_share =
             |total: u64| Some(total + step_bytes).filter(|total| *total <= limit_bytes);
         let fits =
-            dir.reserve.preallocated_bytes.fetch_update(Relaxed, Relaxed, within_share).is_ok();
+            dir.reserve.preallocated_bytes.try_update(Relaxed, Relaxed, within_share).is_ok();
         let size_bytes = if fits { step_bytes } else { 0 };
         if size_bytes > 0
             && let Ok(file) = self.active.file.open_log()

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader,
     SaslAuthenticateRequest, SaslHandshakeRequest,
 };
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, Request};
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 use ottla_base::common::millis;
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
@@ -139,7 +139,7 @@ impl NodeConnection {
             .with_client_software_name(str_bytes(software_name))
             .with_client_software_version(str_bytes(env!("CARGO_PKG_VERSION")));
         let unsupported_code = (ErrorCode::UnsupportedVersion as i16).to_be_bytes();
-        for version in (0..=ApiVersionsRequest::VERSIONS.max).rev() {
+        for version in (0..=newest_version::<ApiVersionsRequest>()).rev() {
             let body = self.exchange(&request, version, None)?;
             // An `UNSUPPORTED_VERSION` response is always encoded as version 0.
             if !body.starts_with(&unsupported_code) {
@@ -195,7 +195,7 @@ impl NodeConnection {
 
     /// Returns the newest version of `R` that both sides support.
     pub fn version<R: Request>(&self) -> Result<i16, Exception> {
-        self.negotiate(R::KEY, R::VERSIONS.min..=R::VERSIONS.max)
+        self.negotiate(R::KEY, R::VERSIONS.min..=newest_version::<R>())
     }
 
     fn negotiate(&self, key: i16, ours: RangeInclusive<i16>) -> Result<i16, Exception> {
@@ -411,6 +411,17 @@ impl NodeConnection {
     fn protocol_error(&self, detail: &dyn Display) -> Exception {
         let message = format!("{} does not answer in Kafka's protocol: {detail}", self.address);
         Exception::new("org.apache.kafka.common.KafkaException", message)
+    }
+}
+
+/// The newest version of `R` that the tools send.
+fn newest_version<R: Request>() -> i16 {
+    match ApiKey::try_from(R::KEY) {
+        // Later versions have a topic's id in place of its name.
+        Ok(ApiKey::OffsetCommit | ApiKey::OffsetFetch) => 9,
+        // The next one adds nothing that tools use, and costs a round trip with brokers before Kafka 4.4.
+        Ok(ApiKey::ApiVersions) => 4,
+        _ => R::VERSIONS.max,
     }
 }
 

@@ -1,6 +1,6 @@
 //! Decodes untrusted responses.
 //!
-//! kafka-protocol preallocates as many elements as an array claims to have, and a failed allocation
+//! kafka-protocol may preallocate a whole struct for each byte of a response, and a failed allocation
 //! aborts the process. Each response therefore passes the guard first.
 
 use anyhow::Context;

@@ -95,7 +95,8 @@ fn delete_group(admin: &mut Admin, id: &str) -> Result<(), Exception> {
         admin.call_with_retries(RequestTarget::GroupCoordinator(id), &request, |it| {
             it.results.first().map(|result| result.error_code)
         })?;
-    Exception::check(single_result(response.results)?.error_code, None)
+    let result = single_result(response.results)?;
+    Exception::check(result.error_code, result.error_message.as_deref())
 }
 
 pub fn offsets(

@@ -5,7 +5,7 @@ use crate::support::client::Client;
 use crate::wire::batch;
 use crate::wire::codec::to_hex;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,7 +35,7 @@ impl Record {
 /// Returns the workload's records in offset order.
 pub fn generate_records() -> Vec<Record> {
     let mut random = StdRng::seed_from_u64(1);
-    let mut next = move || random.gen_range(0..1_u64 << 31);
+    let mut next = move || random.random_range(0..1_u64 << 31);
     let mut record = |index: usize| {
         let key = format!("key-{}", next() % 900);
         let args: Vec<String> = (0..60).map(|_| format!("{:08x}", next())).collect();

@@ -18,7 +18,7 @@ use crate::support::ledger;
 use crate::support::load::Load;
 use crate::verdict::TestResult;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 const KILL_LOOP_TEST: &str = "kill -9 in a loop loses, doubles and moves nothing";
 
@@ -59,7 +59,7 @@ impl FaultScenario<'_> {
     /// Returns a seeded generator, which yields numbers below the bound it is called with.
     pub fn random(&self, salt: u64) -> impl FnMut(u64) -> u64 + use<> {
         let mut random = StdRng::seed_from_u64(self.context.seed ^ (salt << 32));
-        move |bound| random.gen_range(0..bound.max(1))
+        move |bound| random.random_range(0..bound.max(1))
     }
 
     fn run_kill_loop(&self) -> Result<ActivityCounts, String> {

@@ -4,7 +4,7 @@
 use crate::proxy::{read_frame, write_frame};
 use ottla_base::common::lock;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::net::{Shutdown, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -112,7 +112,7 @@ impl DelayingRelay {
 
     /// The seed fixes the sequence of numbers, but timing decides which connection draws which.
     fn random_below(&self, bound: u64) -> u64 {
-        lock(&self.random).gen_range(0..bound)
+        lock(&self.random).random_range(0..bound)
     }
 }
 

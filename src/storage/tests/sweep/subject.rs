@@ -147,6 +147,6 @@ fn check_after_restart(case: &FaultCase, disk: TestDisk, mut model: Model) {
         model.replace(Promise::Unflushed, Promise::Nothing);
     }
     // A process that has gone on has registered anew, which voids the mark of a clean shutdown.
-    let (_dir, log) = disk.reopen(Some(7).filter(|_| case.ending != Ending::Continuation));
+    let (_dir, log) = disk.reopen((case.ending != Ending::Continuation).then_some(7));
     model.check(&disk, &log);
 }

@@ -249,7 +249,7 @@ impl<'a> Producer<'a> {
             }
             self.sender.await_response(std::mem::replace(&mut pause, BUSY_TICK));
             // Before there is anything to deliver, a silent broker must not outlast the deadline.
-            self.sender.client.admin.deadline = Some(end).filter(|_| self.sender.queues.is_empty());
+            self.sender.client.admin.deadline = self.sender.queues.is_empty().then_some(end);
             let result = self.run_sender(Duration::ZERO);
             self.sender.client.admin.deadline = None;
             result?;

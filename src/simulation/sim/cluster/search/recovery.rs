@@ -222,7 +222,7 @@ impl Run<'_> {
                 let is_deleted_elsewhere = end <= partition.start_max;
                 let is_lost = Some(&*partition.name) == field("partition=")
                     && (partition.is_damaged_everywhere() || is_deleted_elsewhere);
-                Some((key, partition.leader()?)).filter(|_| is_lost)
+                is_lost.then_some((key, partition.leader()?))
             };
             let Some((key, leader)) = self.keys().into_iter().find_map(leader_if_lost) else {
                 continue;
