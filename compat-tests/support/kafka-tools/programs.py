@@ -91,6 +91,8 @@ class KafkaTools:
         options.append(f"-Dlog4j2.configurationFile={HOME / 'log4j2.properties'}")
         # Direct encoders share a buffer, so one tool could flush the log line of another to its own stderr.
         options.append("-Dlog4j2.enableDirectEncoders=false")
+        # The JVM would print its own warnings between the results.
+        options += ["-Xlog:disable", "-Xlog:all=warning:stderr"]
         command = ["java", *options, "-cp", class_path, "ToolHost"]
         self.host = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.outcomes: list[Future[Outcome]] = []
