@@ -31,7 +31,7 @@ jobs:
     runs-on: ${{ inputs.runner }}
     container:
       # A later Rust may bring new lints, which would fail CI.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The suites make namespaces, cgroups and loop devices, listen on ::1, and put podman's overlays below /tmp.
       options: --privileged --init --cgroupns host --volume /dev:/dev --volume /tmp --sysctl net.ipv6.conf.all.disable_ipv6=0
     steps:
@@ -43,22 +43,28 @@ jobs:
       # Debian lacks these or has them too old. compat-tests/setup installs the rest.
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false
       - uses: actions/setup-node@v6
         with:
-          node-version: "20"
+          node-version: "26"
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: "25"
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+          environment-name: tools
+          create-args: --override-channels --channel conda-forge python=3.15 maven
       - run: |
           # Git and Cargo refuse a checkout that belongs to another user.
           chown -R root: .
           rustup component add clippy rustfmt
           # Node's add-ons are compiled against the headers there.
           ln -s "$(dirname "$(command -v node)")/../include/node" /usr/include/node
+          for program in python3 mvn; do ln -s "$MAMBA_ROOT_PREFIX/envs/tools/bin/$program" /usr/local/bin; done
           apt-get update
-          apt-get install -y --no-install-recommends maven openjdk-17-jdk-headless python3-venv
       - run: bash -eu -o pipefail -c "$SCRIPT"
         # A timeout of the whole job would cancel the uploads.
         timeout-minutes: ${{ inputs.minutes }}

@@ -6,7 +6,7 @@
 
   <properties>
     <main.class>example.OrderTotals</main.class>
-    <spark.version>4.2.0</spark.version>
+    <spark.version>4.3.0</spark.version>
   </properties>
 
   <dependencies>

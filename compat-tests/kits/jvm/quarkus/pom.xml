@@ -4,7 +4,7 @@
   <groupId>sample</groupId>
   <artifactId>quarkus</artifactId>
   <version>1</version>
-  <properties><maven.compiler.release>17</maven.compiler.release></properties>
+  <properties><maven.compiler.release>25</maven.compiler.release></properties>
   <repositories>
     <repository><id>ottla</id><url>@REPOSITORY@</url></repository>
   </repositories>
