@@ -24,7 +24,9 @@ def openssl(*words: object, stdin: bytes = b"") -> bytes:
 
 @once
 def authority(name: str = "authority") -> Path:
-    openssl(*NEW_KEY, "-subj", f"/CN={name}", "-keyout", f"{name}.key", "-out", f"{name}.crt")
+    # Python refuses an authority that does not say what its key is for.
+    usage = ("-addext", "keyUsage=critical,keyCertSign,cRLSign")
+    openssl(*NEW_KEY, *usage, "-subj", f"/CN={name}", "-keyout", f"{name}.key", "-out", f"{name}.crt")
     return DIRECTORY / f"{name}.crt"
 
 

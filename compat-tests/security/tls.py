@@ -10,7 +10,7 @@ import shared
 from connection import Connection
 from keys import Identity, trust
 from plan import test
-from runner import eventually, expect, only_on_ottla
+from runner import IS_KAFKA, eventually, expect, only_on_ottla
 
 TLS_1_2, TLS_1_3 = ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3
 INVALID_REQUEST = 42
@@ -76,9 +76,9 @@ def _():
 
 @test("tls: a missing certificate gets its alert")
 def _():
-    expect(alert("MUTUAL", trust(newest=TLS_1_2)), "BAD_CERTIFICATE", "TLS 1.2")
-    # TLS 1.3 has an alert of its own for this, which Java 17 does not send.
-    assert (sent := alert("MUTUAL", trust())) in ("BAD_CERTIFICATE", "CERTIFICATE_REQUIRED"), f"TLS 1.3: {sent}"
+    # Kafka's alert depends on its Java. Ottla sends that of Java 17, which librdkafka's tests expect.
+    expect(alert("MUTUAL", trust(newest=TLS_1_2)), "HANDSHAKE_FAILURE" if IS_KAFKA else "BAD_CERTIFICATE", "TLS 1.2")
+    expect(alert("MUTUAL", trust()), "CERTIFICATE_REQUIRED", "TLS 1.3")
 
 
 @test("tls: a stranger's certificate gets its alert, even where none is needed")

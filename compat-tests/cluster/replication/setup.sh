@@ -7,7 +7,7 @@ here=$(dirname "$(readlink -f "$0")")
 room=$OTTLA_CACHE/replication-$JAVA_CLIENT_NEW-$FRANZ_GO-$(cat "$here"/clients/{Load.java,*.go} | sha256sum | head -c 12)
 if [ ! -f "$room/complete" ]; then
   rm -rf "$room"; mkdir -p "$room"; cp "$here"/clients/*.go "$room"; cd "$room"
-  javac -J-XX:TieredStopAtLevel=1 -J-XX:+UseSerialGC --release 17 -d . \
+  javac -J-XX:TieredStopAtLevel=1 -J-XX:+UseSerialGC --release 25 -d . \
     -cp "$OTTLA_CACHE/java-client-$JAVA_CLIENT_NEW/libs/*" "$here/clients/Load.java"
   go mod init load
   go get "github.com/twmb/franz-go/pkg/kgo@$FRANZ_GO"

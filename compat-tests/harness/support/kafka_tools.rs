@@ -71,6 +71,7 @@ pub fn dump_log(context: &RunContext, files: &[PathBuf]) -> Result<(), String> {
 fn is_harmless(line: &str) -> bool {
     match line.trim().split_once(" is followed by ") {
         Some((offset, next)) => offset.parse::<i64>().ok() < next.parse().ok(),
+        None if line.is_empty() => true,
         None => ["Non-consecutive offsets", "Picked up", "SLF4J", "WARNING"]
             .iter()
             .any(|it| line.starts_with(it)),

@@ -11,7 +11,7 @@ if [ ! -d "$room" ]; then
   mvn -q -B -Dkafka="$KAFKA" \
     "org.apache.maven.plugins:maven-dependency-plugin:$MAVEN_DEPENDENCY_PLUGIN:copy-dependencies" \
     -DincludeScope=runtime -DoutputDirectory="$new/libs" >&2
-  javac --release 17 -Xlint:all,-try,-serial -Werror -d "$new/classes" -cp "$new/libs/*" "${sources[@]}" >&2
+  javac --release 25 -Xlint:all,-try,-serial -Werror -d "$new/classes" -cp "$new/libs/*" "${sources[@]}" >&2
   mv -T "$new" "$room" 2> /dev/null || [ -d "$room" ] # another run was faster
 fi
 echo "$room"

@@ -18,7 +18,7 @@ else
   libs=$here/src:$OTTLA_CACHE/kafka-tests-kit-$KAFKA_TESTS/libs/*:$libs
 fi
 
-compile() { javac -J-XX:+UseSerialGC -J-XX:TieredStopAtLevel=1 --release 17 -nowarn -proc:none "$@" >&2; }
+compile() { javac -J-XX:+UseSerialGC -J-XX:TieredStopAtLevel=1 --release 25 -nowarn -proc:none "$@" >&2; }
 mapfile -t sources < <(find "$here/src" "$folder" -name '*.java' -not -path "$here/src/oracle/*")
 compile -d "$WORK/classes" -cp "$libs" "${sources[@]}"
 [ "$broker" != kafka ] || compile -d "$WORK/oracle" -cp "$KAFKA_LIBS/*" "$here"/src/oracle/*.java "$here/src/harness/Format.java"

@@ -7,7 +7,7 @@ room=$OTTLA_CACHE/tools-$KAFKA-$(cat ./*.java | sha256sum | head -c 12)
 if [ ! -d "$room" ]; then
   new=$(mktemp -d "$OTTLA_CACHE/tools-new-XXXXXX")
   trap 'rm -rf "$new"' EXIT
-  javac -J-XX:TieredStopAtLevel=1 -J-XX:+UseSerialGC --release 17 -proc:none -d "$new" -cp "$jars" ./*.java >&2
+  javac -J-XX:TieredStopAtLevel=1 -J-XX:+UseSerialGC --release 25 -proc:none -d "$new" -cp "$jars" ./*.java >&2
   mv -T "$new" "$room" 2> /dev/null || [ -d "$room" ] # another run was faster
 fi
 echo "$room:$jars"

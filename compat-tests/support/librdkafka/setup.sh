@@ -12,7 +12,8 @@ mv fetch/vendor/rdkafka-sys/librdkafka source; rm -rf fetch; cd source
 # cargo vendor leaves out dot files and the executable bits; nothing else is missing
 find . \( -name '*.sh' -o -name configure -o -name '*.py' \) -exec chmod +x {} +
 chmod +x mklove/modules/*
-./configure --disable-gssapi
+# RapidJSON 1.1 has a faulty template that nothing uses. GCC would refuse it, and the tests that need it would be skipped.
+./configure --disable-gssapi --CXXFLAGS=-Wno-template-body
 # The benches need an optimized library. Its tests compile much faster without optimization.
 CFLAGS=-g0 CXXFLAGS=-g0 make -j2 libs
 CFLAGS='-O0 -g0' CXXFLAGS='-O0 -g0' make -C tests -j2 build

@@ -8,7 +8,7 @@ clients=$1
 room=$OTTLA_CACHE/three-clients-$JAVA_CLIENT_NEW-$FRANZ_GO-$(cat "$clients"/{Client.java,client.go} | sha256sum | head -c 12)
 if [ ! -f "$room/complete" ]; then
   rm -rf "$room"; mkdir -p "$room"; cp "$clients/client.go" "$room"; cd "$room"
-  javac --release 17 -d . -cp "$OTTLA_CACHE/java-client-$JAVA_CLIENT_NEW/libs/*" "$clients/Client.java"
+  javac --release 25 -d . -cp "$OTTLA_CACHE/java-client-$JAVA_CLIENT_NEW/libs/*" "$clients/Client.java"
   go mod init client
   go get "github.com/twmb/franz-go/pkg/kgo@$FRANZ_GO"
   go build -o client .
