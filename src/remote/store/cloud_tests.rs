@@ -302,3 +302,14 @@ async fn a_metadata_address_is_asked_without_the_proxy() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn google_is_asked_to_delete_each_key_and_a_missing_one_is_no_error() {
+    let env = Env::simulated(0);
+    env.files.write_atomic("/emulator.json".as_ref(), EMULATOR_KEY.as_bytes()).unwrap();
+    let store = open("gs://logs", GCS, &env).unwrap();
+    let keys = vec!["a".to_owned()];
+    let (result, heads) = serve(&env, &[refusal("404 No", "NoSuchKey")], store.delete(keys)).await;
+    assert_eq!(result, Ok(()));
+    assert!(heads[0].starts_with("DELETE /logs/a "), "{heads:?}");
+}

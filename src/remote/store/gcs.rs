@@ -29,6 +29,8 @@ pub(super) fn open(settings: &Settings, location: Location) -> Result<CloudStore
         // With the builder's defaults, the transport would take the store for a metadata address.
         .with_client_options(ClientOptions::new())
         .with_retry(no_retries())
+        // Batches need Google's JSON API, and their errors do not tell a missing key from a refusal.
+        .with_disable_bulk_delete(true)
         .with_http_connector(settings.transport(&SERVICE, ca_location)?)
         .build()
         // Only the credentials can be wrong here, and the library's error may quote them.

@@ -117,7 +117,7 @@ fn builder_with_credentials(settings: &Settings) -> Result<AmazonS3Builder, &'st
     let secret = settings.value(own_secret.as_deref(), &["AWS_SECRET_ACCESS_KEY"]);
     // A token belongs to the key that was exported with it.
     let token = settings.value(None, &["AWS_SESSION_TOKEN"]).filter(|_| own_id.is_none());
-    // The library panics at what does not fit into a header.
+    // These become parts of headers.
     if id.iter().chain(&token).any(|text| text.contains(char::is_control)) {
         return Err("ottla.remote.s3.access.key.id (or AWS_ACCESS_KEY_ID, AWS_SESSION_TOKEN) \
                     has a control character");

@@ -23,7 +23,7 @@ const URL_FORMS: &str = "ottla.remote.url must be s3://BUCKET/PREFIX, az://CONTA
 const PROXY_FORM: &str = "ottla.remote.proxy must be http://HOST:PORT, with any login before the \
                           host, and its special characters percent-encoded";
 const CA_BYTES_MAX: u64 = 16 << 20;
-/// The bound of each text that becomes a part of a request's URL. The library panics at 64 KiB.
+/// The bound of each text that becomes a part of a request's URL, which must stay below 64 KiB.
 pub(super) const URL_PART_BYTES_MAX: usize = 4 << 10;
 
 /// Returns `None` without a URL. It makes no request.
