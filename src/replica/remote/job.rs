@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::reconcile::contradicts;
 use super::{RemoteLog, RemoteStorage, TierError};
 use crate::log_dirs::DeletedFiles;
 use crate::partition::{
@@ -13,7 +14,7 @@ use ottla_base::reached;
 use ottla_config::BucketMode;
 use ottla_metadata::{REMOTE_FEATURE, TXN_TOPIC};
 use ottla_remote::{BucketFormat, Manifest, ManifestChange, Stamp};
-use ottla_storage::{History, LocalBase, Log};
+use ottla_storage::{DeletedSegments, History, LocalBase, Log};
 
 const FLUSH_WAIT_MAX: Duration = Duration::from_secs(10);
 const FLUSH_POLL_MAX: Duration = Duration::from_millis(100);
@@ -272,7 +273,11 @@ impl Job<'_> {
         // A full disk may fail these two, and older segments can go without them.
         let preparation =
             rolling.await.and(self.flush(move |log| log.has_flushed_segments_below(until)).await);
-        let eviction = storage.with_log(log, move |log, _| {
+        let eviction = storage.with_log(log, move |log, stable_offset| {
+            // Like its leader, a follower keeps all its records until a disagreement is settled.
+            if contradicts(log, stable_offset, &manifest) {
+                return Ok(DeletedSegments::default());
+            }
             log.evict(|end, epoch| end <= until && manifest.epoch_for_offset(end - 1) == epoch)
         });
         let segments = eviction.await?;

@@ -9,17 +9,17 @@ use ottla_protocol::records::metadata::MetadataRecord;
 /// An offset, a leader epoch and a key.
 type Record = (Offset, i32, u8);
 
-fn replicated(mut setup: TieredSetup) -> TieredSetup {
+pub(super) fn replicated(mut setup: TieredSetup) -> TieredSetup {
     setup.records.push(partition_record(1, 0, 2, &[1, 2]));
     setup
 }
 
-fn in_epoch_0(keys: &[u8]) -> Vec<Record> {
+pub(super) fn in_epoch_0(keys: &[u8]) -> Vec<Record> {
     Vec::from_iter((0..).zip(keys).map(|(offset, key)| (offset, 0, *key)))
 }
 
 /// Appends records as a follower of broker 2.
-fn follow_records(it: &mut TieredNode, records: &[Record], high_watermark: Offset) {
+pub(super) fn follow_records(it: &mut TieredNode, records: &[Record], high_watermark: Offset) {
     it.node.apply([partition_change(1, 0, 2, Some(&[1, 2]))]);
     let (partition, follower) = (it.node.partition(0), &it.node.replicas.follower);
     for &(offset, epoch, key) in records {

@@ -2,6 +2,7 @@
 
 use uuid::Uuid;
 
+use super::epoch_gap::{follow_records, in_epoch_0, replicated};
 use super::*;
 use ottla_protocol::records::metadata::PartitionChangeRecord;
 
@@ -185,4 +186,20 @@ async fn a_slow_partition_puts_each_byte_a_few_times_and_keeps_few_chunks() {
     }
     // The chunks have had 1, 2, 1, 4, 1, 2 and 1 records.
     assert_eq!((put_bytes / record_at(NOW_MS).len(), it.keys(".chunk").len()), (12, 3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_evicts_nothing_while_it_has_other_records_than_the_bucket() {
+    let mut uploader = replicated(TieredSetup::default()).start().await;
+    follow_records(&mut uploader, &in_epoch_0(b"abcdefgh"), 8);
+    uploader.node.apply([partition_change(1, 0, 1, Some(&[1]))]);
+    uploader.settle().await;
+    assert_eq!(uploader.in_bucket().await, 0..8);
+    for (last_epoch, evicts) in [(0, true), (1, false)] {
+        let mut it = replicated(TieredSetup::default()).start_on(uploader.store.clone());
+        let records = [in_epoch_0(b"abcdefg"), vec![(7, last_epoch, b'h')]].concat();
+        follow_records(&mut it, &records, 8);
+        let [_, local_start, _] = it.settle().await;
+        assert_eq!(local_start > 0, evicts, "epoch {last_epoch}");
+    }
 }
