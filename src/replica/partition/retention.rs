@@ -4,7 +4,7 @@ use super::Partition;
 use ottla_base::common::Offset;
 use ottla_config::TopicConfig;
 use ottla_remote::Cleanup;
-use ottla_storage::{DeletedSegments, DiskError, Log, SegmentInfo, StorageError};
+use ottla_storage::{DeletedSegments, DiskError, Log, StorageError};
 
 /// How much of a log's end to keep. A negative number sets no limit.
 #[derive(Clone, Copy, PartialEq)]
@@ -46,10 +46,8 @@ impl Retention {
         }
         if self.ms >= 0 {
             // Records that are missing have no timestamps, and expire with the segment after them.
-            let corrupt = log.corrupt_segments();
-            let is_missing =
-                |it: &SegmentInfo| it.size_bytes == 0 && corrupt.contains(&it.base_offset);
-            for segment in candidates.filter(|segment| !is_missing(segment)) {
+            let incomplete = log.segments_with_missing_end();
+            for segment in candidates.filter(|it| !incomplete.contains(&it.base_offset)) {
                 let newest = log.segment_largest_timestamp(segment.base_offset)?;
                 if newest.is_none_or(|newest_ms| now_ms.saturating_sub(newest_ms) <= self.ms) {
                     break;

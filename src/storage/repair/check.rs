@@ -99,6 +99,13 @@ impl Log {
         let files = self.sealed().iter().map(|segment| &segment.file).chain([&self.active().file]);
         files.filter(|file| file.is_corrupt()).map(|file| file.base_offset).collect()
     }
+
+    /// The base offsets of the corrupt segments whose last records are missing.
+    pub fn segments_with_missing_end(&self) -> Vec<Offset> {
+        let corrupt = self.sealed().iter().filter(|segment| segment.file.is_corrupt());
+        let short = corrupt.filter(|it| it.end_offset().is_ok_and(|end| end < it.next_base_offset));
+        short.map(|segment| segment.base_offset()).collect()
+    }
 }
 
 impl SegmentCheck {

@@ -100,3 +100,18 @@ async fn an_emptied_file_of_the_cache_is_downloaded_again() {
     }
     assert_eq!(it.consume(&mut [0], 20).await, Ok(()));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_records_of_a_lost_segment_do_not_expire_with_the_segment_before_it() {
+    let it = super::backup::setup("delete").start().await;
+    for age_days in [[5; 3], [0; 3], [0; 3]].concat() {
+        it.node.append(record_at(NOW_MS - age_days * DAY_MS)).await;
+    }
+    it.settle().await;
+    it.set_down(true);
+    let it = it.restart(super::backup::lose_segment(3)).await;
+    it.expire(3 * DAY_MS).await;
+    it.set_down(false);
+    it.settle().await;
+    assert!(it.in_bucket().await.start <= 3, "{:?}", it.in_bucket().await);
+}
