@@ -10,7 +10,7 @@ use super::super::findings::report;
 use super::super::hosts::NodeStatus;
 use super::super::model::{Batch, PartitionKey, PartitionModel, segment_base};
 use super::super::topology::NodeId;
-use super::super::{pick, topics};
+use super::super::{RECOVERY_TIME, pick, topics};
 use super::faults::Fault;
 use super::plan::{Feature, KEYS_TOPIC};
 use super::remains::{Demand, Remains};
@@ -53,6 +53,11 @@ impl Run<'_> {
         let is_sole_witness = nodes.len() == partition.registration.replicas.len()
             && (partition.is_in_bucket() || self.cluster.topology.replication.flushes_every_append);
         if self.may_have_gaps(partition) || is_sole_witness {
+            // A node does not close a directory that it still takes for stalled.
+            let hang_end = self.cluster.observer().hang_ends.values().max().copied();
+            if let Some(end) = hang_end {
+                self.cluster.clock.sleep_until(end + RECOVERY_TIME).await;
+            }
             self.burst().await;
             self.cluster.stop(nodes).await;
         } else {
