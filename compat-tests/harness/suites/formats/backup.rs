@@ -42,6 +42,8 @@ pub fn check(
     };
     let mut settings = settings_for(context, &data.with_file_name("empty"), true)?;
     settings.properties.insert(key.into(), value);
+    // A fixture's tombstones have expired by now, so a cleaner could be quicker than the comparison.
+    settings.properties.insert("log.cleaner.enable".into(), "false".into());
     let broker = Broker::start(BrokerKind::Ottla, context, name, &settings)?;
     let mut before = before.clone();
     before.retain(|name, _| !NOT_IN_BUCKET.iter().chain(ignored).any(|end| name.ends_with(end)));
