@@ -2,12 +2,21 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { existsSync, readdirSync, writeFileSync } from "node:fs";
+import { request } from "node:http";
+import { json } from "node:stream/consumers";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import kafkajs, { type KafkaMessage } from "kafkajs";
 import { binary, type Broker, KafkaContainer, OttlaError, start } from "ottla";
 
 const ODD_TEXT = "a\\b\\u0041 = ü😀 #!:\nnum.partitions=x\\";
+
+/** `fetch` would go through the dead proxy that the suite sets for the kit. */
+async function askRegistry(broker: Broker, path: string, body?: object) {
+  const options = { method: body ? "POST" : "GET", headers: { "Content-Type": "application/json" }, agent: false };
+  const [response] = await once(request(broker.registryUrl + path, options).end(JSON.stringify(body)), "response");
+  return json(response);
+}
 
 function kafka(broker: Broker) {
   return new kafkajs.Kafka({ brokers: broker.bootstrapServers.split(","), clientId: "shop", logLevel: kafkajs.logLevel.NOTHING });
@@ -90,11 +99,10 @@ test("forks share no port or id, and leave one snapshot", async () => {
 
 test("a fork has a registry of its own, with its parent's schemas", async () => {
   await using broker = await start();
-  const registration = { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify({ schema: '"int"' }) };
-  await fetch(`${broker.registryUrl}/subjects/orders-value/versions`, registration);
+  await askRegistry(broker, "/subjects/orders-value/versions", { schema: '"int"' });
   await using fork = await broker.fork();
   await broker.stop();
-  assert.deepEqual(await (await fetch(`${fork.registryUrl}/subjects`)).json(), ["orders-value"]);
+  assert.deepEqual(await askRegistry(fork, "/subjects"), ["orders-value"]);
   await using without = await start({ settings: { "ottla.registry": false } });
   assert.throws(() => without.registryUrl, /`ottla.registry` is false/);
 });
@@ -205,8 +213,7 @@ test("a node returns with its records after a stop and a kill", async () => {
 test("records are read as they were seeded, and decoded by their schemas", async () => {
   await using broker = await start();
   const schema = JSON.stringify({ type: "record", name: "Order", fields: [{ name: "order_id", type: "long" }] });
-  const registration = { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify({ schema }) };
-  await fetch(`${broker.registryUrl}/subjects/orders-value/versions`, registration);
+  await askRegistry(broker, "/subjects/orders-value/versions", { schema });
   await broker.seed([{ topic: "orders", key: Buffer.of(255), value: { order_id: 2n ** 60n }, headers: { a: "ü" } }], { encode: true, gaps: true });
   await produce(broker);
   const [first, second] = await broker.read<unknown>("orders", { min: 2, decode: true });
