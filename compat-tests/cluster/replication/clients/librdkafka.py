@@ -24,6 +24,8 @@ COMMON = {
 }
 IMPATIENT = {"socket.timeout.ms": 5000}
 FEW_FETCHES = {"fetch.min.bytes": 10_000, "fetch.wait.max.ms": 1000}
+# The client gives a commit up within its session timeout, unless it hangs as docs/internals/oddities.md describes.
+COMMIT_SECONDS_MAX = 50
 MODES = {
     "plain": IMPATIENT | {"acks": "all"},
     "idempotent": IMPATIENT | {"enable.idempotence": True},
@@ -114,11 +116,15 @@ def store(consumer, ends):
         print(GROUP, error, file=sys.stderr)
 
 
-def read():
+def subscribe():
     settings = {"group.id": GROUP, "enable.auto.commit": False, "auto.offset.reset": "earliest", "check.crcs": True}
     consumer = Consumer(COMMON | IMPATIENT | settings | FEW_FETCHES)
     consumer.subscribe([topic])
-    highest, unstored = {}, {}
+    return consumer
+
+
+def read():
+    consumer, highest, unstored = subscribe(), {}, {}
     while True:
         for message in consumer.consume(10_000, 1):
             if message.error():
@@ -128,7 +134,12 @@ def read():
             if message.offset() >= highest.get(message.partition(), 0):
                 highest[message.partition()] = unstored[message.partition()] = message.offset() + 1
         if unstored:
-            store(consumer, unstored)
+            storing = threading.Thread(target=store, args=[consumer, unstored], daemon=True)
+            storing.start()
+            storing.join(COMMIT_SECONDS_MAX)
+            if storing.is_alive():
+                print(GROUP, "a commit hangs, so a new consumer takes over", file=sys.stderr)
+                consumer, highest, unstored = subscribe(), {}, {}
 
 
 for name in MODES:
