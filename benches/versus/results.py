@@ -64,7 +64,7 @@ class Results:
     rows: dict[str, RowResult] = field(default_factory=dict)
 
     @classmethod
-    def load(cls, path: Path) -> "Results":
+    def load(cls, path: Path) -> Results:
         try:
             conditions, *rows = map(json.loads, path.read_text().splitlines())
             return cls(path, {**conditions}, {name: RowResult(**row) for name, row in rows})

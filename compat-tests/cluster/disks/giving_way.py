@@ -35,7 +35,7 @@ class Writer:
         self.acknowledged_at: dict[int, float] = {}
         self.is_ending, self.thread = threading.Event(), threading.Thread(target=self.run)
 
-    def __enter__(self) -> "Writer":
+    def __enter__(self) -> Writer:
         self.thread.start()
         return self
 

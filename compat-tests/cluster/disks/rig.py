@@ -37,7 +37,7 @@ class Rig(ReplicatedCluster):
         if not failure:
             self.check_no_panic()
 
-    def start(self) -> "Rig":
+    def start(self) -> Rig:
         start(*self.all_nodes)
         self.wait_until_whole()
         return self

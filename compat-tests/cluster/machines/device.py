@@ -39,7 +39,7 @@ class Device:
             run("mount", "--options=loop", slow / self.image.name, self.path)
         node.settings["log.dirs"] = self.data
 
-    def __enter__(self) -> "Device":
+    def __enter__(self) -> Device:
         return self
 
     def __exit__(self, *_: object) -> None:

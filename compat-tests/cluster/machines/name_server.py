@@ -25,7 +25,7 @@ class NameServer(socketserver.ThreadingUDPServer):
             node.settings["advertised.listeners"] = node.settings["listeners"]
             node.settings["listeners"] = f"EXTERNAL://:{EXTERNAL_PORT},INTERNAL://:{INTERNAL_PORT},CONTROLLER://:{CONTROLLER_PORT}"
 
-    def __enter__(self) -> "NameServer":
+    def __enter__(self) -> NameServer:
         (WORK / "hosts").write_text(f"127.0.0.1 localhost {socket.gethostname()}\n")
         # By default the resolver itself gives up after 5 s.
         (WORK / "resolv.conf").write_text(f"nameserver {ADDRESS}\noptions timeout:10\n")

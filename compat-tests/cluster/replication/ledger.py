@@ -116,7 +116,7 @@ class Ledger:
         self.first_after_loss, self.held, self.remains = 0, set(), Remains.SERVED
         self.add_topic(KEPT)
 
-    def __enter__(self) -> "Ledger":
+    def __enter__(self) -> Ledger:
         return self
 
     def __exit__(self, *_) -> None:

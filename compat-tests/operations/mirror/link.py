@@ -31,7 +31,7 @@ class Run:
         with open(self.log, "w") as log:
             self.process = subprocess.Popen([binary(), "tools", "mirror", *words], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
-    def __enter__(self) -> "Run":
+    def __enter__(self) -> Run:
         return self
 
     def __exit__(self, *_) -> None:

@@ -49,7 +49,7 @@ class Client(Process):
         super().__init__(name, COMMANDS[name])
         self.name = name
 
-    def run(self, verb: str, broker: "Broker", name: str, count: int) -> str:
+    def run(self, verb: str, broker: Broker, name: str, count: int) -> str:
         self.process.stdin.write(f"{verb} {broker.bootstrap} {name} {count}\n".encode())
         return self.read_line()
 

@@ -12,10 +12,9 @@ import time
 import traceback
 from collections.abc import Callable, Iterable, Mapping
 from enum import Enum, auto
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 Test = Callable[..., object]
-Result = TypeVar("Result")
 
 PATIENCE_SECONDS = int(os.environ.get("PATIENCE_SECONDS", 60))
 
@@ -69,7 +68,7 @@ def expect(actual: object, expected: object, what: str = "found") -> None:
     assert actual == expected, f"{what}: {actual!r} instead of {expected!r}"
 
 
-def eventually(attempt: Callable[[], Result], seconds: float = PATIENCE_SECONDS, pause_seconds: float = 0.05) -> Result:
+def eventually[Result](attempt: Callable[[], Result], seconds: float = PATIENCE_SECONDS, pause_seconds: float = 0.05) -> Result:
     """Repeats an attempt until it fails no assertion and no I/O, and returns its result, even a false one."""
     deadline = time.monotonic() + seconds
     while True:
@@ -81,7 +80,7 @@ def eventually(attempt: Callable[[], Result], seconds: float = PATIENCE_SECONDS,
             time.sleep(pause_seconds)
 
 
-def wait_until(condition: Callable[[], Result], what: str = "the condition holds", seconds: float = PATIENCE_SECONDS) -> Result:
+def wait_until[Result](condition: Callable[[], Result], what: str = "the condition holds", seconds: float = PATIENCE_SECONDS) -> Result:
     """Returns the first true result. An exception ends the wait."""
     deadline = time.monotonic() + seconds
     while not (result := condition()):
