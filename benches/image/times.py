@@ -2,7 +2,6 @@
 container engine."""
 
 import os
-import select
 import signal
 import subprocess
 import time
@@ -19,11 +18,11 @@ def seconds_inside(kafka: Container, command: str) -> float:
 
 
 def seconds_to_stop(kafka: Container) -> float:
-    process = os.pidfd_open(kafka.inspect()["State"]["Pid"])
+    pid = kafka.inspect()["State"]["Pid"]
     start_time = time.monotonic()
-    signal.pidfd_send_signal(process, signal.SIGTERM)
-    select.select([process], [], [], PATIENCE)
-    os.close(process)
+    os.kill(pid, signal.SIGTERM)
+    while os.path.exists(f"/proc/{pid}/exe") and time.monotonic() < start_time + PATIENCE:
+        time.sleep(0.0002)
     return time.monotonic() - start_time
 
 

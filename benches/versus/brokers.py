@@ -3,11 +3,11 @@ resource usage."""
 
 import os
 import re
-import select
 import shutil
 import signal
 import socket
 import subprocess
+import threading
 import time
 from contextlib import suppress
 from dataclasses import dataclass
@@ -120,10 +120,12 @@ class Broker:
 
     def stop(self):
         """Stops the broker and returns the milliseconds from SIGTERM to exit."""
-        with open(os.pidfd_open(self.process.pid)) as end:
-            start_time = time.perf_counter()
-            self.process.send_signal(signal.SIGTERM)
-            select.select([end], [], [], TIMEOUT_S)
+        # A wait with a timeout would poll, and so come late.
+        waiter = threading.Thread(target=self.process.wait, daemon=True)
+        waiter.start()
+        start_time = time.perf_counter()
+        self.process.send_signal(signal.SIGTERM)
+        waiter.join(TIMEOUT_S)
         self.process.wait(0)
         return (time.perf_counter() - start_time) * 1e3
 

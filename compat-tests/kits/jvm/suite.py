@@ -4,7 +4,6 @@ import functools
 import hashlib
 import os
 import re
-import select
 import socket
 import subprocess
 import sys
@@ -127,11 +126,12 @@ def no_broker_outlives_kill_9(project):
     temporary.mkdir()
     with java(project, f"-Djava.io.tmpdir={temporary}", "sample.Program", "hold", KAFKA_NUM_PARTITIONS="x") as jvm:
         port = int(jvm.stdout.readline().rpartition(":")[2])
-        broker = os.pidfd_open(int(jvm.stdout.readline()))
+        program = Path(f"/proc/{int(jvm.stdout.readline())}/exe")
+        assert program.exists(), "the broker does not run"
         socket.create_connection(("localhost", port)).close()
         assert list(temporary.iterdir()), "the broker keeps its data elsewhere"
         jvm.kill()
-    assert select.select([broker], [], [], 60)[0], "the broker still runs"
+    verdicts.wait_until(lambda: not program.exists(), "the broker has ended")
     assert not list(temporary.iterdir()), "files are left"
 
 
