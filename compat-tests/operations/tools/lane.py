@@ -95,7 +95,14 @@ class Lane:
             outcome = self.attempt(case)
         if found := re.search(case.stdout or "", outcome.stdout, re.MULTILINE):
             self.captures |= found.groupdict("")
+        if outcome.code == 0 and (creation := re.match(r"topics .*--create .*--topic (\S+)", case.prepare)):
+            self.await_leaders(creation[1])
         return outcome
+
+    def await_leaders(self, topic: str) -> None:
+        """Kafka confirms a topic before its leaders serve. If they refuse only the Java producer's first batch, it is never written."""
+        command = f"get-offsets --bootstrap-server @BROKER@ --topic {topic}"
+        self.play(Case(name="its leaders", prepare=command, until=True))
 
     def attempt(self, case: Case) -> Outcome:
         outcome = self.start(case).wait()
