@@ -144,6 +144,13 @@ impl PartitionModel {
         has_stamped && may_be_short && !copy.batches().any(is_replaced)
     }
 
+    /// While tiering is off, a new leader serves without having stamped the manifest.
+    fn may_lead_without_bucket(&self) -> bool {
+        let elected = self.leader().and_then(|it| self.replicas.get(&it)?.snapshot());
+        let epoch = self.registration.leader_epoch;
+        self.may_leave_bucket && elected.is_some_and(|it| it.is_leader && it.leader_epoch == epoch)
+    }
+
     pub(super) fn check_bucket(&mut self, copy: BucketCopy, wall_ms: i64) {
         let Manifest { start_offset, end_offset, version, stamp, .. } = copy.manifest;
         tracing::debug!(self.name, start_offset, end_offset, ?stamp, "manifest");
@@ -191,8 +198,9 @@ impl PartitionModel {
         });
         let was_cut = self.losses.last().is_some_and(|it| it.cause == Cause::SourceCut);
         let is_late = is_added && was_cut && cut.is_some() && !copy.manifest.is_tiered();
-        if (is_cut && own.is_some() && is_deposed) || is_late {
-            self.bucket = Some(BucketCopy { is_outdated: true, ..copy });
+        let is_overtaken = is_added && is_deposed && self.may_lead_without_bucket();
+        if (is_cut && own.is_some() && is_deposed) || is_late || is_overtaken {
+            self.bucket = Some(BucketCopy { is_outdated: !is_overtaken, ..copy });
             return;
         }
         if let Some(first) = own {
