@@ -7,6 +7,7 @@ import subprocess
 import time
 
 from podman import IMAGE, PATIENCE, READY, Container
+from processes import has_ended
 
 ROUNDS = 11
 
@@ -21,7 +22,7 @@ def seconds_to_stop(kafka: Container) -> float:
     pid = kafka.inspect()["State"]["Pid"]
     start_time = time.monotonic()
     os.kill(pid, signal.SIGTERM)
-    while os.path.exists(f"/proc/{pid}/exe") and time.monotonic() < start_time + PATIENCE:
+    while not has_ended(pid) and time.monotonic() < start_time + PATIENCE:
         time.sleep(0.0002)
     return time.monotonic() - start_time
 

@@ -11,6 +11,7 @@ import zipfile
 from pathlib import Path
 
 import verdicts
+from processes import has_ended
 from samples import CHECKOUT, HERE, PINS, QUICK_JVM, VERSION, Sample
 from verdicts import Shared, Verdict, check_each, is_selected
 
@@ -126,12 +127,12 @@ def no_broker_outlives_kill_9(project):
     temporary.mkdir()
     with java(project, f"-Djava.io.tmpdir={temporary}", "sample.Program", "hold", KAFKA_NUM_PARTITIONS="x") as jvm:
         port = int(jvm.stdout.readline().rpartition(":")[2])
-        program = Path(f"/proc/{int(jvm.stdout.readline())}/exe")
-        assert program.exists(), "the broker does not run"
+        broker = int(jvm.stdout.readline())
+        assert not has_ended(broker), "the broker does not run"
         socket.create_connection(("localhost", port)).close()
         assert list(temporary.iterdir()), "the broker keeps its data elsewhere"
         jvm.kill()
-    verdicts.wait_until(lambda: not program.exists(), "the broker has ended")
+    verdicts.wait_until(lambda: has_ended(broker), "the broker has ended")
     assert not list(temporary.iterdir()), "files are left"
 
 

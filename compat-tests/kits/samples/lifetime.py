@@ -8,8 +8,8 @@ import os
 import signal
 import subprocess
 import time
-from pathlib import Path
 
+from processes import has_ended, status
 from verdicts import PATIENCE_SECONDS
 
 
@@ -18,14 +18,6 @@ def check(test, project, binary, holder):
     test(project, binary, holder)
     left = [name for name in set(os.listdir(project.environment["TMPDIR"])) - before if "ottla" in name]
     assert not left, f"it left {left}"
-
-
-def status(pid):
-    """The process's name, state and parent."""
-    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-        name, _, rest = Path(f"/proc/{pid}/stat").read_text().partition("(")[2].rpartition(") ")
-        return name, rest[0], int(rest.split()[1])
-    return "", "Z", 0
 
 
 @contextlib.contextmanager
@@ -39,7 +31,7 @@ def holding(project, holder, **variables):
         [broker] = [pid for pid, (name, _, parent) in statuses.items() if parent == process.pid and name.startswith("ottla")]
         yield process
         deadline = time.monotonic() + PATIENCE_SECONDS
-        while status(broker)[1] != "Z":
+        while not has_ended(broker):
             if time.monotonic() > deadline:
                 os.kill(int(broker), signal.SIGKILL)
                 raise AssertionError("the broker has outlived its holder")
