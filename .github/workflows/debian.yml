@@ -61,8 +61,6 @@ jobs:
           # Git and Cargo refuse a checkout that belongs to another user.
           chown -R root: .
           rustup component add clippy rustfmt
-          # Node's add-ons are compiled against the headers there.
-          ln -s "$(dirname "$(command -v node)")/../include/node" /usr/include/node
           for program in python3 mvn; do ln -s "$MAMBA_ROOT_PREFIX/envs/tools/bin/$program" /usr/local/bin; done
           apt-get update
       - run: bash -eu -o pipefail -c "$SCRIPT"
