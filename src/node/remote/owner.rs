@@ -4,14 +4,17 @@
 //! `cluster`. Of two clusters with the same disks only one can do that, and the other stops writing.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
+
+use uuid::Uuid;
 
 use super::purge::TopicPurge;
 use super::restore::Restore;
 use super::snapshot::snapshot_records;
 use super::{BucketError, RETRY_PAUSE, WARNING_INTERVAL};
 use crate::NodeContext;
+use ottla_base::common::lock;
 use ottla_base::env::Instant;
 use ottla_base::machine::Journal;
 use ottla_base::telemetry::{RateLimit, ScrapedMetric};
@@ -27,6 +30,8 @@ use ottla_remote::{
 const SNAPSHOT_RETRY_PAUSE: Duration = Duration::from_secs(5);
 const SNAPSHOT_CHECK_INTERVALS: u64 = 10;
 const STOP_PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];
+/// The brokers that stop try their uploads for a little longer.
+const STOP_TOKEN_WAIT: Duration = Duration::from_secs(3);
 const POINTS_RETENTION_MS: i64 = 3 * 24 * 3600 * 1000;
 
 /// What a swap has put into the bucket.
@@ -40,12 +45,20 @@ fn is_same_state(draft: &SnapshotDraft, owner: &Owner) -> bool {
     draft.equals(&owner.snapshot) && !owner.is_half_restored()
 }
 
+/// A broker trusts only a token that is newer than its registration.
+fn is_token_awaited(image: &Image) -> bool {
+    let remote = image.remote();
+    remote.confirmed_token.is_nil() || image.brokers().any(|it| it.epoch >= remote.pending_offset)
+}
+
 /// A controller's work on the bucket.
 pub struct BucketOwner {
     apis: Arc<ControllerApis>,
     bucket: Bucket,
     /// The last token that this controller has put into the bucket.
     claim: tokio::sync::watch::Sender<Option<Arc<Claim>>>,
+    /// The token that was pending at this controller's last renewal, and the one that was to follow it.
+    own_tokens: Mutex<Vec<Uuid>>,
     purge: TopicPurge,
     warnings: RateLimit,
     started: Instant,
@@ -66,6 +79,7 @@ impl BucketOwner {
             purge: TopicPurge::new(apis, &bucket),
             bucket,
             claim: Default::default(),
+            own_tokens: Mutex::default(),
             is_snapshot_settled: AtomicBool::new(false),
             restore_failure: context.restore_failure.clone(),
             snapshot_errors: Arc::default(),
@@ -99,11 +113,15 @@ impl BucketOwner {
         }
     }
 
-    /// Uploads the last changes of the metadata, if the bucket's token is this controller's. A new token
-    /// would need the quorum, which may have stopped.
+    /// Uploads the last changes of the metadata, if this controller was the last to keep the bucket. A new
+    /// token would need the quorum, which may have stopped.
     pub async fn finish_uploads(&self) {
         let clock = &self.apis.env.clock;
         let deadline = clock.deadline_in(self.apis.config.load().remote.shutdown_timeout);
+        // The last uploads of a broker that has just started need a new token, and so this voter.
+        let mut applied = self.apis.committed_metadata.applied_offset();
+        let renewal = applied.wait_for(|_| !is_token_awaited(&self.image()));
+        clock.timeout_at(deadline.min(clock.deadline_in(STOP_TOKEN_WAIT)), renewal).await;
         let attempts =
             retry(clock, &STOP_PAUSES, BucketError::is_transient, || self.replace_snapshot());
         let cause = match clock.timeout_at(deadline, attempts).await {
@@ -114,13 +132,18 @@ impl BucketOwner {
         tracing::warn!(cause, "the controller stops with metadata that the bucket may lack");
     }
 
+    /// A renewal may be under way or may have failed, so the bucket can have either token.
     async fn replace_snapshot(&self) -> Result<(), BucketError> {
-        let (image, owned) = (self.image(), self.claimed_image());
-        let Some(owned) = owned.filter(|it| it.end_offset < image.end_offset) else {
+        let image = self.image();
+        let remote = image.remote();
+        let is_uploaded = self.claimed_image().is_some_and(|it| it.end_offset == image.end_offset);
+        if is_uploaded || !lock(&self.own_tokens).contains(&remote.pending_token) {
             return Ok(());
-        };
+        }
         let (owner, precondition) = self.bucket.owner().await?;
-        if owner.as_ref().is_some_and(|it| it.has_token(owned.remote().pending_token)) {
+        let is_owned =
+            |it: &Owner| it.has_token(remote.pending_token) || it.has_token(remote.confirmed_token);
+        if owner.as_ref().is_some_and(is_owned) {
             self.swap(image, owner, precondition).await?;
         }
         Ok(())
@@ -146,11 +169,6 @@ impl BucketOwner {
                 }
             };
             let (start, remote) = (clock.now(), owned.remote());
-            // A broker trusts only a token that is newer than its registration.
-            let is_awaited = |image: Arc<Image>| {
-                remote.confirmed_token.is_nil()
-                    || image.brokers().any(|it| it.epoch >= remote.pending_offset)
-            };
             let has_other_topics = |image: Arc<Image>| {
                 image.remote().deleted_topics.len() > remote.deleted_topics.len()
                     || image.topics().len() != owned.topics().len()
@@ -163,11 +181,12 @@ impl BucketOwner {
             clock
                 .timeout_at(
                     deadline,
-                    applied
-                        .wait_for(|_| is_awaited(self.image()) || has_other_topics(self.image())),
+                    applied.wait_for(|_| {
+                        is_token_awaited(&self.image()) || has_other_topics(self.image())
+                    }),
                 )
                 .await;
-            if !is_awaited(self.image()) {
+            if !is_token_awaited(&self.image()) {
                 clock.sleep_until(deadline.min(start + RETRY_PAUSE)).await;
             }
         }
@@ -199,6 +218,8 @@ impl BucketOwner {
         }
         let image = self.image();
         let remote = image.remote();
+        let new_token = self.apis.env.random.uuid();
+        *lock(&self.own_tokens) = vec![remote.pending_token, new_token];
         match &owner {
             None if remote.generation == 0 => {
                 self.bucket.probe(self.apis.env.random.uuid()).await?;
@@ -221,7 +242,7 @@ impl BucketOwner {
             }
             Some(it) => return Err(BucketError::taken(it.clone())),
         }
-        let (landed_token, new_token) = (remote.pending_token, self.apis.env.random.uuid());
+        let landed_token = remote.pending_token;
         let purged_topics = self.purge.take_purged_topics();
         let params = RenewRemoteTokenParams { landed_token, new_token, purged_topics };
         self.apis.handle.submit(params).await??;

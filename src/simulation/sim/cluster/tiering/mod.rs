@@ -3,12 +3,14 @@
 //!
 //! - `scenarios.rs`: owners of the bucket, outages and elections.
 //! - `restore_scenarios.rs`: restores and `--open`.
+//! - `stop_scenarios.rs`: the last uploads of a cluster that stops.
 //! - `points.rs`, `point_scenarios.rs`: mistakes, and restores to the time before them.
 
 mod point_scenarios;
 pub mod points;
 mod restore_scenarios;
 mod scenarios;
+mod stop_scenarios;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,0 +1,78 @@
+//! An orderly stop of all nodes leaves everything in the bucket, whatever the controller was doing there.
+
+use super::super::topics;
+use super::super::topology::Topology;
+use super::points::owner;
+use super::scenarios::{TOPIC, key, prepare, single, write};
+use super::*;
+use ottla_protocol::records::metadata::MetadataRecord;
+
+/// Only a new topic or broker makes the controller renew its token, and that takes a while.
+fn run_with_slow_store(topology: Topology, seed: u64, test: impl AsyncFnOnce(&mut SimCluster)) {
+    SimCluster::run(seed, topology, async |cluster| {
+        prepare(cluster);
+        cluster.topology.settings.extend([
+            BACKUP,
+            ("ottla.remote.upload.interval.ms", "3600000"),
+            ("ottla.remote.shutdown.timeout.ms", "8000"),
+        ]);
+        store(cluster).set_faults(StoreFaults { latency_max: SECOND / 20, ..Default::default() });
+        cluster.start_complete().await;
+        topics::create_unmodelled(&mut cluster.insisting_client(), TOPIC, 1, &[]).await;
+        Box::pin(test(cluster)).await;
+    });
+}
+
+async fn verify_last_changes(cluster: &mut SimCluster) {
+    write(cluster, 1).await;
+    configure(&mut cluster.insisting_client(), TOPIC, &[("retention.bytes", "123456")]).await;
+    cluster.stop(&cluster.topology.nodes()).await;
+
+    let key = key(cluster);
+    let committed_end = cluster.observer().records.committed_end(key);
+    assert_eq!(manifest(cluster, key).end_offset, committed_end);
+    let (bucket, owner) = (Bucket(Arc::new(store(cluster).view())), owner(cluster).await);
+    let records = bucket.read_snapshot(&owner.snapshot, SnapshotFolder::Metadata).await;
+    let is_setting = |it: &MetadataRecord| matches!(it, MetadataRecord::Config(it) if &*it.name == "retention.bytes");
+    assert!(records.expect("intact").iter().any(is_setting), "the last setting is lost");
+}
+
+#[test]
+fn a_stop_during_a_renewal_of_the_token_uploads_the_last_changes() {
+    for step in 0..12 {
+        run_with_slow_store(single(), 0, async |cluster| {
+            cluster.clock.sleep(step * SECOND / 5).await;
+            verify_last_changes(cluster).await;
+        });
+    }
+}
+
+#[test]
+fn the_quorum_outlasts_a_stop_until_its_brokers_can_trust_the_token() {
+    for seed in 0..3 {
+        run_with_slow_store(Topology::combined(), seed, async |cluster| {
+            cluster.stop(&cluster.topology.nodes()).await;
+            set_outage(cluster, true);
+            cluster.start_complete().await;
+            set_outage(cluster, false);
+            verify_last_changes(cluster).await;
+        });
+    }
+}
+
+#[test]
+fn a_stop_after_a_failed_renewal_uploads_the_last_changes() {
+    run_with_slow_store(single(), 0, async |cluster| {
+        cluster.clock.sleep(10 * SECOND).await;
+        let pending_token = cluster.image().remote().pending_token;
+        topics::create_unmodelled(&mut cluster.insisting_client(), "other", 1, &[]).await;
+        while cluster.image().remote().pending_token == pending_token {
+            cluster.clock.sleep(SECOND / 1000).await;
+        }
+        set_outage(cluster, true);
+        cluster.clock.sleep(SECOND / 2).await;
+        set_outage(cluster, false);
+        cluster.clock.sleep(5 * SECOND).await;
+        verify_last_changes(cluster).await;
+    });
+}
