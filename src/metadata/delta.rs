@@ -56,6 +56,11 @@ impl MetadataDelta {
         self.before.end_offset == 0
     }
 
+    /// Whether this may have the last step of a restore, which raises the bucket's generation.
+    pub fn ends_restore(&self) -> bool {
+        self.after.remote().generation > self.before.remote().generation
+    }
+
     /// The topics that exist only in the new image, ordered by id. A topic that was deleted and
     /// recreated with the same name counts as both deleted and created, with different ids.
     pub fn created_topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {

@@ -232,7 +232,7 @@ impl UnclaimedLogs {
                 // An election may yet need the log, once an operator has assigned it here again.
                 Some(partition) => partition.leader.is_none(),
                 // A restore writes a large topic in several steps.
-                None => !delta.is_initial(),
+                None => !delta.is_initial() && !delta.ends_restore(),
             })
         };
         let names = self.logs.range(first..=last).map(|(name, _)| name.clone());

@@ -17,6 +17,7 @@ use ottla_config::TopicConfig;
 use ottla_metadata::REPLICATION_FEATURE;
 use ottla_protocol::records::metadata::{
     FeatureLevelRecord, MetadataRecord, PartitionMirror, PartitionRecord, RegisterBrokerRecord,
+    RemoteStateRecord,
 };
 
 const NO_LEADER: i32 = -1;
@@ -161,6 +162,15 @@ async fn a_new_partition_does_not_adopt_the_log_of_one_that_a_restore_has_lost()
     node.apply([partition_record(1, 1, 1, &[1]), partition_change(1, 1, UNCHANGED, Some(&[1]))]);
     let replica = node.partition(1).snapshot().unwrap();
     assert_eq!((replica.end_offset, replica.is_leader), (0, true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_that_a_restore_has_left_over_is_not_there_for_a_later_start() {
+    let mut node = with_first_partition_restored().await;
+    node.apply([RemoteStateRecord { generation: 2, ..Default::default() }.into()]);
+    let mut node = TestNode::with_files(node.stop().await);
+    node.create_topic("t", 1, 2, &[]);
+    assert_eq!(node.partition(1).snapshot().unwrap().end_offset, 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -166,7 +166,9 @@ impl ReplicaLifecycle {
             self.reconfigure_topic(&topic, config);
         }
         self.list_flushed_topics(delta, reconfigured);
-        for topic in delta.deleted_topics().chain(delta.topics_with_changed_partitions()) {
+        let restored = delta.ends_restore().then(|| delta.after.topics().iter());
+        let changed = delta.deleted_topics().chain(delta.topics_with_changed_partitions());
+        for topic in changed.chain(restored.into_iter().flatten()) {
             unclaimed.set_aside_unassigned(&self.log_dirs, topic, delta);
         }
         if is_startup {
