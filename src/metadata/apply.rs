@@ -260,6 +260,7 @@ fn partition_from_record(record: &records::PartitionRecord) -> PartitionRegistra
         last_known_elr: to_broker_ids(record.last_known_elr.as_deref().unwrap_or_default()),
         mirror: record.mirror.first().cloned().map(Arc::new),
         restore_point: record.restore_point.first().copied().map(Arc::new),
+        unclean_epoch: LeaderEpoch(record.unclean_epoch),
     };
     // Version 0 records have no directories.
     partition.directories.resize(partition.replicas.len(), Uuid::nil());
@@ -277,6 +278,14 @@ fn apply_partition_change(
             *field = to_broker_ids(new);
         }
     };
+    if record.leader != LEADER_UNCHANGED {
+        partition.leader = to_leader_id(record.leader);
+        partition.leader_epoch = LeaderEpoch(partition.leader_epoch.0 + 1);
+        let is_eligible = |id| partition.isr.contains(&id) || partition.elr.contains(&id);
+        if partition.leader.is_some_and(|id| !is_eligible(id)) {
+            partition.unclean_epoch = partition.leader_epoch;
+        }
+    }
     set(&mut partition.isr, &record.isr);
     set(&mut partition.replicas, &record.replicas);
     set(&mut partition.removing_replicas, &record.removing_replicas);
@@ -287,10 +296,6 @@ fn apply_partition_change(
         partition.directories.clone_from(directories);
     }
     partition.directories.resize(partition.replicas.len(), Uuid::nil());
-    if record.leader != LEADER_UNCHANGED {
-        partition.leader = to_leader_id(record.leader);
-        partition.leader_epoch = LeaderEpoch(partition.leader_epoch.0 + 1);
-    }
     if record.leader_recovery_state != -1 {
         partition.is_recovering = record.leader_recovery_state == 1;
     }

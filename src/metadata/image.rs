@@ -124,6 +124,9 @@ pub struct PartitionRegistration {
     pub last_known_elr: Vec<BrokerId>,
     pub mirror: Option<Arc<PartitionMirror>>,
     pub restore_point: Option<Arc<RestorePoint>>,
+    /// The last epoch whose leader came from outside the ISR and the ELR, or 0. A replica may have
+    /// committed records of earlier epochs that the partition has lost.
+    pub unclean_epoch: LeaderEpoch,
 }
 
 impl PartitionRegistration {

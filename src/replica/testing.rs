@@ -260,6 +260,24 @@ impl TestNode {
         }))
     }
 
+    /// Where the follower `id` is told to cut a log that ends with epoch 0.
+    #[cfg(test)]
+    pub(crate) async fn cut_for_follower(
+        &self,
+        id: i32,
+        end_offset: Offset,
+        high_watermark: Offset,
+    ) -> Option<Offset> {
+        let mut params = self.fetch_params(&[(0, end_offset, 1 << 20)]);
+        params.reader = self.follower_reader(id);
+        params.partitions[0].last_fetched_epoch = Some(ottla_base::common::LeaderEpoch(0));
+        params.partitions[0].high_watermark = high_watermark;
+        match self.replicas.reader.fetch(params).await.partitions.remove(0).result {
+            Err(ReplicaError::MovedToTieredStorage(_)) => None,
+            result => result.unwrap().diverging_epoch.map(|(_, offset)| offset),
+        }
+    }
+
     pub fn fetch_params(&self, partitions: &[(i32, Offset, i32)]) -> FetchParams {
         let to_request =
             |(partition, fetch_offset, bytes_max): &(i32, Offset, i32)| FetchPartition {

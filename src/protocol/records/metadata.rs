@@ -190,8 +190,8 @@ messages! {
         folder_id: uuid, "0+", tag 20000;
     }
 
-    /// A partition was created, or is restated. `mirror` and `restore_point` are Ottla's own fields,
-    /// with one entry at most.
+    /// A partition was created, or is restated. The last three fields are Ottla's own. `mirror` and
+    /// `restore_point` have one entry at most.
     struct PartitionRecord "0-2" flexible "0+" {
         partition_id: int32, "0+" = -1;
         topic_id: uuid, "0+";
@@ -208,6 +208,7 @@ messages! {
         last_known_elr: [int32], "2+", null "2+", tag 2 = None;
         mirror: [PartitionMirror], "0+", tag 20000;
         restore_point: [RestorePoint], "0+", tag 20001;
+        unclean_epoch: int32, "0+", tag 20002;
     }
 
     /// What the bucket had of a partition when this cluster was restored from it. No replica leads

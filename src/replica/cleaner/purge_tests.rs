@@ -442,17 +442,11 @@ async fn the_follower_of_a_mirror_that_is_opened_early_awaits_nothing_more_of_th
     assert_eq!(node.partition(0).with_log(|log| log.reliance().until).unwrap(), 2);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_follower_gives_up_its_uncommitted_records_in_the_gap_before_an_epoch() {
-    check_cuts_in_a_copied_gap("compact").await;
-    check_cuts_in_a_copied_gap("delete").await;
-}
-
-async fn check_cuts_in_a_copied_gap(policy: &str) {
+/// A replica that has copied a gap. Epoch 1 began somewhere in 1..=5, which it will never know.
+fn start_with_copied_gap(policy: &str) -> TestNode {
     let mut node = start_empty(2, &[1, 2]);
     node.apply([config_record("t", "cleanup.policy", Some(policy))]);
     replicate(&node, "a", Some("v"));
-    // Epoch 1 began somewhere in 1..=5, which this replica will never know.
     let partition = node.partition(0);
     let FollowerStep::Fetch { position, .. } = node.replicas.follower.next_step(&partition) else {
         panic!("the replica does not follow")
@@ -461,17 +455,33 @@ async fn check_cuts_in_a_copied_gap(policy: &str) {
     let reliance = Reliance { until: 6, epoch: Some(LeaderEpoch(1)) };
     let records = LeaderRecords { batches, high_watermark: 6, start_offset: 0, reliance };
     assert!(node.replicas.follower.append(&partition, &mut { position }, &records));
-    node.apply([partition_change(1, 0, 1, Some(&[1]))]);
+    node
+}
 
+#[tokio::test(start_paused = true)]
+async fn a_follower_gives_up_its_uncommitted_records_in_the_gap_before_an_epoch() {
+    for policy in ["compact", "delete"] {
+        let mut node = start_with_copied_gap(policy);
+        node.apply([partition_change(1, 0, 1, Some(&[1]))]);
+        for (end_offset, high_watermark, cut) in
+            [(3, 0, Some(1)), (5, 2, Some(2)), (3, 3, None), (1, 0, None)]
+        {
+            let asked = node.cut_for_follower(3, end_offset, high_watermark).await;
+            assert_eq!(asked, cut, "at {end_offset}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_an_unclean_election_a_follower_gives_up_its_committed_records_in_that_gap() {
+    let mut node = start_with_copied_gap("compact");
+    node.apply([partition_change(1, 0, 2, Some(&[2])), partition_change(1, 0, 1, Some(&[1]))]);
+    // Only a follower with doubts names its high watermark, and one of 0.4.0 has none.
     for (end_offset, high_watermark, cut) in
-        [(3, 0, Some(1)), (5, 2, Some(2)), (3, 3, None), (1, 0, None)]
+        [(3, 3, Some(1)), (5, Offset::MAX, Some(1)), (1, 1, None)]
     {
-        let mut params = node.fetch_params(&[(0, end_offset, 1 << 20)]);
-        params.reader = node.follower_reader(3);
-        params.partitions[0].last_fetched_epoch = Some(LeaderEpoch(0));
-        params.partitions[0].high_watermark = high_watermark;
-        let read = node.replicas.reader.fetch(params).await.partitions.remove(0).result.unwrap();
-        assert_eq!(read.diverging_epoch, cut.map(|it| (LeaderEpoch(0), it)), "at {end_offset}");
+        let asked = node.cut_for_follower(3, end_offset, high_watermark).await;
+        assert_eq!(asked, cut, "at {end_offset}");
     }
 }
 

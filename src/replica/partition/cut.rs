@@ -122,7 +122,7 @@ fn plan_divergence(log: &Log, offset: Offset, standing: Standing) -> Result<CutP
 }
 
 /// A gap before lost records is lost with them, because the source may have records there.
-pub(super) fn kept_end(log: &Log, offset: Offset) -> Result<Offset, DiskError> {
+fn kept_end(log: &Log, offset: Offset) -> Result<Offset, DiskError> {
     let local_start = log.local_start_offset();
     if offset <= local_start || offset >= log.end_offset() {
         return Ok(offset);

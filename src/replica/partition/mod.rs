@@ -7,7 +7,7 @@
 //!
 //! Each other file adds one group of operations:
 //! - `append.rs`: the append path, and the acknowledgements that follow an append.
-//! - `read.rs`: planning a fetch.
+//! - `read.rs`: planning a fetch. `divergence.rs` compares the reader's log with this one.
 //! - `follow.rs`: what a follower does with its leader's responses.
 //! - `followers.rs`, `isr.rs`: what a leader knows of its followers, and its changes of the ISR.
 //! - `mirror.rs`: a leader that copies a partition of another cluster.
@@ -30,6 +30,7 @@
 
 mod append;
 mod cut;
+mod divergence;
 mod duty;
 #[cfg(any(test, feature = "testing"))]
 mod exposure;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 
 use super::Partition;
-use super::cut::{gap_start, kept_end};
+use super::divergence::{GapDoubts, check_position, is_unproven};
 use super::followers::FollowerProgress;
 use super::purges::CompactionMarks;
 use super::state::{PartitionState, last_stable_offset};
@@ -18,7 +18,7 @@ use ottla_base::env::{Instant, try_lock};
 use ottla_base::reached;
 use ottla_config::is_throttled_replica;
 use ottla_metadata::BrokerRegistration;
-use ottla_storage::{AbortedTxn, Log, LogCopy, LogSlices, ReadPlan, Reliance};
+use ottla_storage::{AbortedTxn, Log, LogSlices, ReadPlan, Reliance};
 
 /// How often a read is attempted if its segment keeps being deleted before it is opened.
 pub const READ_ATTEMPTS_MAX: usize = 4;
@@ -273,13 +273,13 @@ impl Partition {
     ) -> bool {
         let Some(broker) = &follower.registration else { return false };
         self.with_state(|state, wakeups| {
-            let copied_below = state.role().copied_epochs_end();
+            let doubts = GapDoubts::of_follower(state, follower.id, params);
             let is_unproven = is_unproven(state, follower.id, params);
             let Ok(log) = state.leader_log_in_epoch(params.current_leader_epoch) else {
                 return false;
             };
             let leader_end_offset = log.end_offset();
-            if is_unproven || !matches!(check_position(log, params, copied_below), Ok(None)) {
+            if is_unproven || !matches!(check_position(log, params, doubts), Ok(None)) {
                 return false;
             }
             let is_eligible = broker.is_active()
@@ -314,7 +314,7 @@ impl Partition {
         let epoch = params.current_leader_epoch;
         let (mut preferred_replica, mut is_throttled) = (None, false);
         let (mut damaged_from, epoch_max) = (None, state.role().batch_epoch_max());
-        let (mut copied_below, uploads) = (LeaderEpoch::NONE, state.tier.uploads);
+        let (mut doubts, uploads) = (GapDoubts::NONE, state.tier.uploads);
         let log = match reader {
             FetchReader::Repair => {
                 damaged_from = state.damaged_from();
@@ -341,13 +341,13 @@ impl Partition {
                 if is_unproven(state, follower.id, params) {
                     return Ok((start_over(state.leader_log()?, params, high_watermark), None));
                 }
-                copied_below = state.role().copied_epochs_end();
+                doubts = GapDoubts::of_follower(state, follower.id, params);
                 state.leader_log()?
             }
         };
         let is_peer = matches!(reader, FetchReader::Follower(_) | FetchReader::Repair);
         let read = LogReadInfo {
-            diverging_epoch: check_position(log, params, copied_below)?,
+            diverging_epoch: check_position(log, params, doubts)?,
             preferred_replica,
             is_throttled,
             compaction: if is_peer { CompactionMarks::beyond(log, fetch_offset) } else { None },
@@ -426,21 +426,6 @@ fn plan_until(
     plan.map_err(ReplicaError::from_storage_error)
 }
 
-/// Whether a follower's log is empty, and may begin after records that it never had. It names no epoch,
-/// so an unclean election may have replaced those that it has deleted. The former leader of a mirror may
-/// also have skipped there alone.
-#[inline]
-fn is_unproven(state: &PartitionState, id: BrokerId, params: &PartitionReadParams<'_>) -> bool {
-    if params.last_fetched_epoch.is_some() || params.log_start_offset != params.fetch_offset {
-        return false;
-    }
-    let is_complete = state.followers().is_some_and(|it| it.is_member(id))
-        || state.role().partition.elr.contains(&id);
-    state.log().is_some_and(|log| {
-        log.start_offset() < params.fetch_offset && (!is_complete || log.copy_id().is_some())
-    })
-}
-
 /// Tells a follower that none of its log is the leader's.
 #[cold]
 fn start_over(
@@ -461,71 +446,6 @@ fn check_copy_reaches(state: &PartitionState, offset: Offset) -> Result<(), Repl
         return Err(RetriableReplicaError::OffsetNotAvailable.into());
     }
     Ok(())
-}
-
-/// Returns the diverging epoch and its end offset if the reader's log differs from `log`. The epochs
-/// before `copied_below` are those of a mirror's source.
-#[inline]
-fn check_position(
-    log: &Log,
-    params: &PartitionReadParams<'_>,
-    copied_below: LeaderEpoch,
-) -> Result<Option<(LeaderEpoch, Offset)>, ReplicaError> {
-    let (offset, start, end) = (params.fetch_offset, log.start_offset(), log.end_offset());
-    let out_of_range = || ReplicaClientError::OffsetOutOfRange { offset, start, end }.into();
-    if offset < start {
-        return Err(out_of_range());
-    }
-    if let Some(last_fetched_epoch) = params.last_fetched_epoch {
-        let (epoch, mut epoch_end) =
-            log.end_offset_for_epoch(last_fetched_epoch).ok_or_else(out_of_range)?;
-        if epoch_end < end {
-            epoch_end = certain_epoch_end(log, params, epoch < copied_below, epoch_end)?;
-        }
-        if epoch < last_fetched_epoch || epoch_end < offset {
-            return Ok(Some((epoch, epoch_end)));
-        }
-        if params.reliance.until > offset && !can_complete(log, params) {
-            return Ok(Some((last_fetched_epoch, offset)));
-        }
-    }
-    if offset > end { Err(out_of_range()) } else { Ok(None) }
-}
-
-/// The next epoch may have begun anywhere in the gap before its first batch, if `log` has copied that gap.
-/// A follower then keeps only those of its records there that it knows to be committed. A mirror's source
-/// may have cut even these.
-#[cold]
-fn certain_epoch_end(
-    log: &Log,
-    params: &PartitionReadParams<'_>,
-    is_copied: bool,
-    epoch_end: Offset,
-) -> Result<Offset, ReplicaError> {
-    let certain_end = if is_copied { 0 } else { params.high_watermark };
-    if !is_copied && params.fetch_offset <= certain_end {
-        return Ok(epoch_end);
-    }
-    // Evicted records may hide a gap. Only a mirror's follower gives them up for that.
-    let gap_start = if is_copied { gap_start(log, epoch_end) } else { kept_end(log, epoch_end) };
-    let gap_start = gap_start.map_err(|it| ReplicaError::from_read_error(&it))?;
-    Ok(gap_start.max(certain_end).min(epoch_end))
-}
-
-/// Whether `log` has the records that a follower's gaps have given way to. An unclean election may have
-/// lost them, although the follower has nothing that `log` lacks.
-#[cold]
-fn can_complete(log: &Log, params: &PartitionReadParams<'_>) -> bool {
-    let copy = LogCopy {
-        start_offset: 0,
-        end_offset: params.fetch_offset,
-        relied_on_until: params.reliance.until,
-        // The follower itself judges whether it has missed a purge.
-        purged_below: Offset::MAX,
-    };
-    let is_lost = copy.completeness(log.as_sequel(params.reliance)).is_lacking();
-    reached!("follower that has relied on lost records", is_lost);
-    !is_lost
 }
 
 /// The most advanced follower in sync among `rack_brokers` that has `offset`.

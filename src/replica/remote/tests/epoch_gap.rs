@@ -56,13 +56,19 @@ fn elect_uncleanly(it: &mut TieredNode) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_elected_replica_gives_up_its_uncommitted_records_in_a_gap_of_the_bucket() {
-    for (own, policy) in [("axy", "compact"), ("astuvwxy", "compact"), ("axy", "delete")] {
+async fn an_elected_replica_gives_up_its_records_in_the_gap_before_an_epoch_of_the_bucket() {
+    for (own, high_watermark, policy) in [
+        ("axy", 1, "compact"),
+        ("astuvwxy", 1, "compact"),
+        ("axy", 1, "delete"),
+        ("axy", 3, "compact"),
+    ] {
         let mut it = start_with_backup(&[(0, 0, b'a'), (5, 1, b'k')]).await;
-        follow_records(&mut it, &in_epoch_0(own.as_bytes()), 1);
+        follow_records(&mut it, &in_epoch_0(own.as_bytes()), high_watermark);
         it.configure("cleanup.policy", policy);
         elect_uncleanly(&mut it);
-        assert_eq!([it.read(0).await, it.read_bucket().await], ["ak", "ak"], "{own}, {policy}");
+        let keys = [it.read(0).await, it.read_bucket().await];
+        assert_eq!(keys, ["ak", "ak"], "{own}, {high_watermark}, {policy}");
     }
 }
 
@@ -82,7 +88,7 @@ async fn records_above_the_high_watermark_stand_in_for_a_lost_chunk() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_takes_its_evicted_records_for_no_gap() {
+async fn evicted_records_may_hide_a_gap_only_from_a_follower_that_would_keep_its_own() {
     let mut it = replicated(TieredSetup::default()).start().await;
     // After an early gap, the log no longer counts as never compacted.
     follow_records(&mut it, &[0, 2, 3, 4, 5, 6].map(|offset| (offset, 0, b'a')), 7);
@@ -90,10 +96,8 @@ async fn a_leader_takes_its_evicted_records_for_no_gap() {
     it.fill(2).await;
     assert_eq!(it.settle().await, [0, 7, 9]);
 
-    let mut params = it.node.fetch_params(&[(0, 7, 1 << 20)]);
-    params.reader = it.node.follower_reader(2);
-    params.partitions[0].last_fetched_epoch = Some(LeaderEpoch(0));
-    params.partitions[0].high_watermark = 5;
-    let read = it.node.replicas.reader.fetch(params).await.partitions.remove(0).result.unwrap();
-    assert_eq!(read.diverging_epoch, None);
+    assert_eq!(it.node.cut_for_follower(2, 7, 5).await, Some(5));
+    assert_eq!(it.node.cut_for_follower(2, 6, 5).await, None);
+    it.node.apply([partition_change(1, 0, -2, Some(&[1, 2]))]);
+    assert_eq!(it.node.cut_for_follower(2, 7, 5).await, None);
 }

@@ -1,6 +1,7 @@
 //! What replicated partitions do under particular faults, and that their checks can fail. Most
 //! scenarios watch partition 0 of the topic `t`.
 
+use std::panic::RefUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -455,8 +456,9 @@ fn the_checks_catch_replicas_that_differ() {
     });
 }
 
-#[test]
-fn a_deposed_leader_loses_its_uncommitted_record_to_one_that_has_copied_a_gap_there() {
+/// The leader of a compacted partition is killed with records that its follower lacks, and returns to a third
+/// broker that has copied a gap there. `depose` gets the topic's id and the follower, and makes that the leader.
+fn run_return_to_copied_gap(depose: impl AsyncFn(&mut SimCluster, Uuid, NodeId) + RefUnwindSafe) {
     let mut topology = three_brokers(2, 1);
     topology.settings.extend([
         ("log.roll.ms", "100"),
@@ -470,10 +472,7 @@ fn a_deposed_leader_loses_its_uncommitted_record_to_one_that_has_copied_a_gap_th
         topics::write_values(&mut client, topic_id, 0).await;
         let (deposed, successor) = (cluster.leader(), cluster.follower());
         let copier = brokers_except(deposed).into_iter().find(|it| *it != successor).unwrap();
-        cluster.network.set_link(ip(deposed), ip(successor), LinkState::Cut);
-        let write = topics::write_values(&mut client, topic_id, 0);
-        assert!(cluster.clock.timeout_at(cluster.clock.deadline_in(SECOND), write).await.is_none());
-        cluster.kill(&[deposed]).await;
+        depose(cluster, topic_id, successor).await;
         let mut client = cluster.insisting_client();
         for _ in 0..6 {
             topics::write_values(&mut client, topic_id, 0).await;
@@ -484,5 +483,28 @@ fn a_deposed_leader_loses_its_uncommitted_record_to_one_that_has_copied_a_gap_th
         cluster.wait_until(RECOVERY_TIME, "the copy is whole", |it| it.is_in_isr(copier)).await;
         cluster.stop(&[successor]).await;
         cluster.heal_and_verify().await;
+    });
+}
+
+#[test]
+fn a_deposed_leader_loses_its_uncommitted_record_to_one_that_has_copied_a_gap_there() {
+    run_return_to_copied_gap(async |cluster, topic_id, follower| {
+        let (leader, mut client) = (cluster.leader(), cluster.insisting_client());
+        cluster.network.set_link(ip(leader), ip(follower), LinkState::Cut);
+        let write = topics::write_values(&mut client, topic_id, 0);
+        assert!(cluster.clock.timeout_at(cluster.clock.deadline_in(SECOND), write).await.is_none());
+        cluster.kill(&[leader]).await;
+    });
+}
+
+#[test]
+fn records_that_an_unclean_election_has_lost_do_not_survive_in_a_copied_gap() {
+    run_return_to_copied_gap(async |cluster, topic_id, follower| {
+        let leader = cluster.leader();
+        cluster.stop(&[follower]).await;
+        topics::write_values(&mut cluster.insisting_client(), topic_id, 0).await;
+        cluster.stop(&[leader]).await;
+        cluster.start_and_wait(follower).await;
+        operator::elect_unclean_in(&mut cluster.insisting_client(), topic_name("t"), 0).await;
     });
 }

@@ -381,6 +381,17 @@ impl PartitionModel {
         let is_lost = |batch: &Batch| {
             !self.history.contains(batch, self.is_compacted()) && self.was_discarded(batch)
         };
+        let own = seen.read(from..Offset::MAX);
+        let first_lost = own.iter().find(|it| is_lost(it)).map(|it| it.header.base_offset);
+        if let Some(offset) = first_lost.filter(|it| !self.is_in_hole(*it)) {
+            let mut later = own.iter().filter(|it| it.header.base_offset > offset);
+            assert!(
+                !later
+                    .any(|it| self.history.contains(it, self.is_compacted())
+                        && !self.was_discarded(it)),
+                "broker {node} has continued the history after the lost batch at {offset}\n{self}"
+            );
+        }
         let has_caught_up = self.registration.isr.contains(&BrokerId(node))
             && !now.is_damaged
             && now.high_watermark == self.history.end()
@@ -390,7 +401,7 @@ impl PartitionModel {
             && now.high_watermark <= self.history.end().max(self.start_max)
             // A start among the lost records is as stale as they are, until the replica has compared its log.
             && (now.start_offset <= from.max(self.start_max) || has_caught_up)
-            && !seen.read(from..Offset::MAX).iter().any(is_lost);
+            && first_lost.is_none();
         if is_fresh {
             self.replica_mut(node).stale_from = None;
         }
