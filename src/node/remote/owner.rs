@@ -39,6 +39,8 @@ pub(super) struct Claim {
     pub image: Arc<Image>,
     pub owner: Owner,
     time: Instant,
+    /// Why the bucket still has an earlier snapshot.
+    snapshot_failure: Option<StoreError>,
 }
 
 fn is_same_state(draft: &SnapshotDraft, owner: &Owner) -> bool {
@@ -117,11 +119,12 @@ impl BucketOwner {
     /// token would need the quorum, which may have stopped.
     pub async fn finish_uploads(&self) {
         let clock = &self.apis.env.clock;
-        let deadline = clock.deadline_in(self.apis.config.load().remote.shutdown_timeout);
+        let timeout = self.apis.config.load().remote.shutdown_timeout;
+        let deadline = clock.deadline_in(timeout);
         // The last uploads of a broker that has just started need a new token, and so this voter.
         let mut applied = self.apis.committed_metadata.applied_offset();
         let renewal = applied.wait_for(|_| !is_token_awaited(&self.image()));
-        clock.timeout_at(deadline.min(clock.deadline_in(STOP_TOKEN_WAIT)), renewal).await;
+        clock.timeout_at(clock.deadline_in(STOP_TOKEN_WAIT.min(timeout / 2)), renewal).await;
         let attempts =
             retry(clock, &STOP_PAUSES, BucketError::is_transient, || self.replace_snapshot());
         let cause = match clock.timeout_at(deadline, attempts).await {
@@ -136,17 +139,21 @@ impl BucketOwner {
     async fn replace_snapshot(&self) -> Result<(), BucketError> {
         let image = self.image();
         let remote = image.remote();
-        let is_uploaded = self.claimed_image().is_some_and(|it| it.end_offset == image.end_offset);
+        let is_uploaded = self.claim.borrow().as_ref().is_some_and(|it| {
+            it.image.end_offset == image.end_offset && it.snapshot_failure.is_none()
+        });
         if is_uploaded || !lock(&self.own_tokens).contains(&remote.pending_token) {
             return Ok(());
         }
         let (owner, precondition) = self.bucket.owner().await?;
-        let is_owned =
-            |it: &Owner| it.has_token(remote.pending_token) || it.has_token(remote.confirmed_token);
-        if owner.as_ref().is_some_and(is_owned) {
-            self.swap(image, owner, precondition).await?;
+        let owner = owner.ok_or(RemoteError::NoOwner)?;
+        if !owner.has_token(remote.pending_token) && !owner.has_token(remote.confirmed_token) {
+            // A deposed controller may not have heard of its successor's token.
+            let is_active = self.apis.quorum.leadership().borrow().is_leader;
+            return if is_active { Err(BucketError::taken(owner)) } else { Ok(()) };
         }
-        Ok(())
+        let claim = self.swap(image, Some(owner), precondition).await?;
+        claim.snapshot_failure.map_or(Ok(()), |error| Err(error.into()))
     }
 
     fn image(&self) -> Arc<Image> {
@@ -162,7 +169,9 @@ impl BucketOwner {
             (&self.apis.env.clock, self.apis.committed_metadata.applied_offset());
         loop {
             let owned = match self.renew().await {
-                Ok(image) => image,
+                Ok(Some(image)) => image,
+                // A deposed controller may still take the earlier token for its own.
+                Ok(None) => continue,
                 Err(error) => {
                     self.pause_after(error).await;
                     continue;
@@ -206,8 +215,10 @@ impl BucketOwner {
         clock.sleep(RETRY_PAUSE).await;
     }
 
-    /// Returns the image whose pending token the bucket now has.
-    async fn renew(&self) -> Result<Arc<Image>, BucketError> {
+    /// Returns the image whose new token the bucket now has, or `None` if it had to get an earlier one first.
+    async fn renew(&self) -> Result<Option<Arc<Image>>, BucketError> {
+        let new_token = self.apis.env.random.uuid();
+        *lock(&self.own_tokens) = vec![self.image().remote().pending_token, new_token];
         let (mut owner, mut precondition) = self.bucket.owner().await?;
         if let Some(generation) = self.apis.config.load_full().remote.restore_generation {
             let found = owner.clone().ok_or(RemoteError::NoOwner)?;
@@ -218,8 +229,6 @@ impl BucketOwner {
         }
         let image = self.image();
         let remote = image.remote();
-        let new_token = self.apis.env.random.uuid();
-        *lock(&self.own_tokens) = vec![remote.pending_token, new_token];
         match &owner {
             None if remote.generation == 0 => {
                 self.bucket.probe(self.apis.env.random.uuid()).await?;
@@ -228,12 +237,12 @@ impl BucketOwner {
             Some(it) if it.has_token(remote.pending_token) => {}
             // The last swap may still land, so no other token may take its place.
             None if remote.confirmed_token.is_nil() => {
-                return Ok(self.swap(image, owner, precondition).await?.image);
+                return self.swap(image, owner, precondition).await.map(|_| None);
             }
             Some(it) if it.has_token(remote.confirmed_token) => {
-                return Ok(self.swap(image, owner, precondition).await?.image);
+                return self.swap(image, owner, precondition).await.map(|_| None);
             }
-            None => return self.replace_bucket(image, precondition).await,
+            None => return self.replace_bucket(image, precondition).await.map(|()| None),
             Some(it)
                 if (1..it.generation).contains(&remote.generation) && it.restored_version > 0 =>
             {
@@ -250,7 +259,7 @@ impl BucketOwner {
         let claim = self.swap(image.ok_or(StoreError::Conflict)?, owner, precondition).await?;
         let image = claim.image.clone();
         self.claim.send_replace(Some(Arc::new(claim)));
-        Ok(image)
+        Ok(Some(image))
     }
 
     /// Takes an empty bucket as at the cluster's first start, if the operator has given the old one up.
@@ -258,7 +267,7 @@ impl BucketOwner {
         &self,
         image: Arc<Image>,
         precondition: Precondition,
-    ) -> Result<Arc<Image>, BucketError> {
+    ) -> Result<(), BucketError> {
         let (random, generation) = (&self.apis.env.random, image.remote().generation);
         if self.apis.config.load().remote.replace_generation != Some(generation) {
             return Err(BucketError::Lost(generation));
@@ -275,7 +284,7 @@ impl BucketOwner {
         self.apis.handle.submit(RestoreMetadataParams { records: &[record.into()] }).await?;
         tracing::warn!(generation = generation + 1, "an empty bucket replaces the lost one");
         let image = Some(self.image()).filter(|it| it.remote().pending_token == pending_token);
-        Ok(self.swap(image.ok_or(StoreError::Conflict)?, None, precondition).await?.image)
+        self.swap(image.ok_or(StoreError::Conflict)?, None, precondition).await.map(drop)
     }
 
     async fn restore(
@@ -368,11 +377,11 @@ impl BucketOwner {
             self.is_snapshot_settled.store(sweep.is_ok() && failure.is_none(), Ordering::Relaxed);
         }
         if let Some(error) =
-            failure.filter(|_| self.warnings.try_acquire(env.clock.now().0).is_some())
+            failure.as_ref().filter(|_| self.warnings.try_acquire(env.clock.now().0).is_some())
         {
             tracing::error!(%error, "cannot back up the metadata, so a restore would get an older state");
         }
-        Ok(Claim { image, owner, time: env.clock.now() })
+        Ok(Claim { image, owner, time: env.clock.now(), snapshot_failure: failure })
     }
 
     /// Gives `owner` a new snapshot, and keeps the `previous` one if that is to be a point.

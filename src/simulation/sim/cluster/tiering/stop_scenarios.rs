@@ -5,6 +5,7 @@ use super::super::topology::Topology;
 use super::points::owner;
 use super::scenarios::{TOPIC, key, prepare, single, write};
 use super::*;
+use ottla_base::env::LinkState;
 use ottla_protocol::records::metadata::MetadataRecord;
 
 /// Only a new topic or broker makes the controller renew its token, and that takes a while.
@@ -23,18 +24,38 @@ fn run_with_slow_store(topology: Topology, seed: u64, test: impl AsyncFnOnce(&mu
     });
 }
 
+async fn change_setting(cluster: &SimCluster) {
+    configure(&mut cluster.insisting_client(), TOPIC, &[("retention.bytes", "123456")]).await;
+}
+
+async fn verify_setting(cluster: &SimCluster) {
+    let (bucket, owner) = (Bucket(Arc::new(store(cluster).view())), owner(cluster).await);
+    let records = bucket.read_snapshot(&owner.snapshot, SnapshotFolder::Metadata).await;
+    let is_setting = |it: &MetadataRecord| matches!(it, MetadataRecord::Config(it) if &*it.name == "retention.bytes");
+    assert!(records.expect("intact").iter().any(is_setting), "the last setting is lost");
+}
+
 async fn verify_last_changes(cluster: &mut SimCluster) {
     write(cluster, 1).await;
-    configure(&mut cluster.insisting_client(), TOPIC, &[("retention.bytes", "123456")]).await;
+    change_setting(cluster).await;
     cluster.stop(&cluster.topology.nodes()).await;
 
     let key = key(cluster);
     let committed_end = cluster.observer().records.committed_end(key);
     assert_eq!(manifest(cluster, key).end_offset, committed_end);
-    let (bucket, owner) = (Bucket(Arc::new(store(cluster).view())), owner(cluster).await);
-    let records = bucket.read_snapshot(&owner.snapshot, SnapshotFolder::Metadata).await;
-    let is_setting = |it: &MetadataRecord| matches!(it, MetadataRecord::Config(it) if &*it.name == "retention.bytes");
-    assert!(records.expect("intact").iter().any(is_setting), "the last setting is lost");
+    verify_setting(cluster).await;
+}
+
+/// The store goes away between the commit of a token and its swap.
+async fn interrupt_renewal(cluster: &SimCluster) {
+    cluster.clock.sleep(10 * SECOND).await;
+    let pending_token = cluster.image().remote().pending_token;
+    topics::create_unmodelled(&mut cluster.insisting_client(), "other", 1, &[]).await;
+    while cluster.image().remote().pending_token == pending_token {
+        cluster.clock.sleep(SECOND / 1000).await;
+    }
+    set_outage(cluster, true);
+    cluster.clock.sleep(SECOND / 5).await;
 }
 
 #[test]
@@ -63,16 +84,52 @@ fn the_quorum_outlasts_a_stop_until_its_brokers_can_trust_the_token() {
 #[test]
 fn a_stop_after_a_failed_renewal_uploads_the_last_changes() {
     run_with_slow_store(single(), 0, async |cluster| {
-        cluster.clock.sleep(10 * SECOND).await;
-        let pending_token = cluster.image().remote().pending_token;
-        topics::create_unmodelled(&mut cluster.insisting_client(), "other", 1, &[]).await;
-        while cluster.image().remote().pending_token == pending_token {
-            cluster.clock.sleep(SECOND / 1000).await;
-        }
-        set_outage(cluster, true);
-        cluster.clock.sleep(SECOND / 2).await;
+        interrupt_renewal(cluster).await;
         set_outage(cluster, false);
         cluster.clock.sleep(5 * SECOND).await;
         verify_last_changes(cluster).await;
+    });
+}
+
+#[test]
+fn a_last_snapshot_that_the_store_refuses_gets_a_warning() {
+    run_with_slow_store(single(), 0, async |cluster| {
+        cluster.clock.sleep(10 * SECOND).await;
+        change_setting(cluster).await;
+        store(cluster).set_faults(StoreFaults { is_full: true, ..Default::default() });
+        cluster.stop(&[1]).await;
+        assert!(cluster.warnings.of(1).iter().any(|it| it.contains("stops with metadata")));
+    });
+}
+
+#[test]
+fn a_controller_that_has_not_reached_the_store_since_its_election_uploads_at_its_stop() {
+    run_with_slow_store(Topology::separate(), 0, async |cluster| {
+        cluster.clock.sleep(10 * SECOND).await;
+        change_setting(cluster).await;
+        cluster.kill(&[cluster.active_controller()]).await;
+        set_outage(cluster, true);
+        cluster.clock.sleep(8 * SECOND).await;
+        cluster.stop(&[4, 5]).await;
+        set_outage(cluster, false);
+        cluster.stop(&[1, 2, 3]).await;
+        verify_setting(cluster).await;
+    });
+}
+
+#[test]
+fn a_deposed_controller_that_stops_last_leaves_the_newer_metadata() {
+    run_with_slow_store(Topology::separate(), 0, async |cluster| {
+        interrupt_renewal(cluster).await;
+        let deposed = cluster.active_controller();
+        cluster.set_links_from(deposed, LinkState::Cut);
+        cluster.set_links_to(deposed, LinkState::Cut);
+        cluster.clock.sleep(15 * SECOND).await;
+        set_outage(cluster, false);
+        cluster.clock.sleep(3 * SECOND).await;
+        change_setting(cluster).await;
+        cluster.stop(&Vec::from_iter((1..=5).filter(|it| *it != deposed))).await;
+        cluster.stop(&[deposed]).await;
+        verify_setting(cluster).await;
     });
 }
