@@ -272,10 +272,8 @@ impl TestNode {
         params.reader = self.follower_reader(id);
         params.partitions[0].last_fetched_epoch = Some(ottla_base::common::LeaderEpoch(0));
         params.partitions[0].high_watermark = high_watermark;
-        match self.replicas.reader.fetch(params).await.partitions.remove(0).result {
-            Err(ReplicaError::MovedToTieredStorage(_)) => None,
-            result => result.unwrap().diverging_epoch.map(|(_, offset)| offset),
-        }
+        let read = self.replicas.reader.fetch(params).await.partitions.remove(0).result.unwrap();
+        read.diverging_epoch.map(|(_, offset)| offset)
     }
 
     pub fn fetch_params(&self, partitions: &[(i32, Offset, i32)]) -> FetchParams {

@@ -122,21 +122,15 @@ fn plan_divergence(log: &Log, offset: Offset, standing: Standing) -> Result<CutP
 }
 
 /// A gap before lost records is lost with them, because the source may have records there.
-fn kept_end(log: &Log, offset: Offset) -> Result<Offset, DiskError> {
+pub(super) fn kept_end(log: &Log, offset: Offset) -> Result<Offset, DiskError> {
     let local_start = log.local_start_offset();
     if offset <= local_start || offset >= log.end_offset() {
         return Ok(offset);
     }
-    Ok(gap_start(log, offset)?.max(local_start))
-}
-
-/// Where the gap before `offset` begins, if there is one. The source may have been cut anywhere in it.
-#[cold]
-pub(super) fn gap_start(log: &Log, offset: Offset) -> Result<Offset, DiskError> {
     match log.batches_end_below(offset) {
         // The read that comes to those batches has them repaired.
         Err(error) if error.is_corruption() => Ok(offset),
-        result => result,
+        result => Ok(result?.max(local_start)),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Whether a reader's log is a beginning of this one, and if not, where it has to be cut (KIP-320).
 
-use super::cut::gap_start;
+use super::cut::kept_end;
 use super::read::PartitionReadParams;
 use super::state::PartitionState;
 use crate::error::{ReplicaClientError, ReplicaError};
@@ -8,8 +8,8 @@ use ottla_base::common::{BrokerId, LeaderEpoch, Offset};
 use ottla_base::reached;
 use ottla_storage::{Log, LogCopy};
 
-/// Which records a follower gives up if they lie in the gap before an epoch. A log that has copied such a
-/// gap takes the epoch to begin at its first remaining batch, but it may have begun anywhere in the gap.
+/// Which records a follower gives up if they lie in the gap before an epoch, which may have begun anywhere
+/// in that gap unless [`Log::is_epoch_start_exact`].
 #[derive(Clone, Copy)]
 pub(super) struct GapDoubts {
     /// Even the committed records of earlier epochs may have been lost since.
@@ -30,9 +30,7 @@ impl GapDoubts {
         let role = state.role();
         // A mirror's source may have cut the records of any follower.
         let copied_epochs_end = role.copied_epochs_end();
-        // A follower that ends among evicted records is about to skip them, and keeps none of its own.
-        let is_outrun = |log: &Log| params.fetch_offset < log.local_start_offset();
-        if has_committed_records(state, id) || state.log().is_some_and(is_outrun) {
+        if has_committed_records(state, id) {
             return Self { losses_end: copied_epochs_end, certain_end: Offset::MAX };
         }
         let losses_end = copied_epochs_end.max(role.partition.unclean_epoch);
@@ -41,7 +39,7 @@ impl GapDoubts {
 
     /// Up to where the follower keeps its records of `epoch`, which ends at `epoch_end` in `log`.
     #[cold]
-    fn kept_end(
+    fn certain_epoch_end(
         self,
         log: &Log,
         epoch: LeaderEpoch,
@@ -49,11 +47,12 @@ impl GapDoubts {
         fetch_offset: Offset,
     ) -> Result<Offset, ReplicaError> {
         let certain_end = if epoch < self.losses_end { 0 } else { self.certain_end };
-        if fetch_offset <= certain_end {
+        if fetch_offset <= certain_end || log.is_epoch_start_exact(epoch_end) {
             return Ok(epoch_end);
         }
+        // Evicted records count as no gap, or a follower that has skipped them would be cut again and again.
         let gap_start =
-            gap_start(log, epoch_end).map_err(|it| ReplicaError::from_read_error(&it))?;
+            kept_end(log, epoch_end).map_err(|it| ReplicaError::from_read_error(&it))?;
         Ok(gap_start.max(certain_end).min(epoch_end))
     }
 }
@@ -98,7 +97,7 @@ pub(super) fn check_position(
         let (epoch, mut epoch_end) =
             log.end_offset_for_epoch(last_fetched_epoch).ok_or_else(out_of_range)?;
         if epoch_end < end {
-            epoch_end = doubts.kept_end(log, epoch, epoch_end, offset)?;
+            epoch_end = doubts.certain_epoch_end(log, epoch, epoch_end, offset)?;
         }
         if epoch < last_fetched_epoch || epoch_end < offset {
             return Ok(Some((epoch, epoch_end)));

@@ -128,6 +128,7 @@ impl Log {
             if has_gap {
                 self.check_before_gap()?;
                 self.allow_gaps(if config.compacted { reliance } else { Reliance::NONE })?;
+                self.guessed_epochs_end = header.next_offset();
             }
             self.roll_if_due(&config, &header, now_ms)?;
             let run = batches.split_to(self.run_bytes(header, &batches, &config, now_ms)?);

@@ -102,6 +102,7 @@ impl LogLoader {
             self.recover(&mut log, listing, has_epochs)?;
         }
         self.restore_start_offset(&mut log)?;
+        log.guessed_epochs_end = log.end_offset;
         log.drop_txns_of_unknown_origin(self.now_ms)?;
         log.assert_invariants();
         // A crash may have taken the segment that followed a snapshot's last.
@@ -220,6 +221,7 @@ impl LogLoader {
             producers: ProducerTable::new(base_offset),
             epochs: LeaderEpochs::default(),
             checkpointed_epochs: Some(LeaderEpochs::default()),
+            guessed_epochs_end: base_offset,
             deletion_mark: None,
             start_offset: base_offset,
             end_offset: base_offset,

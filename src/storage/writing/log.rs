@@ -111,6 +111,8 @@ pub struct Log {
     pub(super) epochs: LeaderEpochs,
     /// The content of the leader epoch checkpoint. It is unknown after a replacement has failed.
     pub(super) checkpointed_epochs: Option<LeaderEpochs>,
+    /// See [`Log::is_epoch_start_exact`].
+    pub(super) guessed_epochs_end: Offset,
     pub(super) deletion_mark: Option<Offset>,
     pub(super) start_offset: Offset,
     pub(super) end_offset: Offset,
@@ -198,6 +200,12 @@ impl Log {
     /// See [`LeaderEpochs::end_offset_for`].
     pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         self.epochs.end_offset_for(epoch, self.end_offset)
+    }
+
+    /// Whether an epoch that begins at `offset` cannot have begun earlier. A log that copies a gap takes
+    /// the next batch for the first of its epoch, and after a restart nothing tells whether it has.
+    pub fn is_epoch_start_exact(&self, offset: Offset) -> bool {
+        offset >= self.guessed_epochs_end
     }
 
     /// Starts a new leader epoch at the log end offset.

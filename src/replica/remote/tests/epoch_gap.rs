@@ -88,16 +88,14 @@ async fn records_above_the_high_watermark_stand_in_for_a_lost_chunk() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn evicted_records_may_hide_a_gap_only_from_a_follower_that_would_keep_its_own() {
+async fn a_leader_takes_its_evicted_records_for_no_gap() {
     let mut it = replicated(TieredSetup::default()).start().await;
-    // After an early gap, the log no longer counts as never compacted.
-    follow_records(&mut it, &[0, 2, 3, 4, 5, 6].map(|offset| (offset, 0, b'a')), 7);
-    it.node.apply([partition_change(1, 0, 1, Some(&[1]))]);
-    it.fill(2).await;
-    assert_eq!(it.settle().await, [0, 7, 9]);
-
-    assert_eq!(it.node.cut_for_follower(2, 7, 5).await, Some(5));
-    assert_eq!(it.node.cut_for_follower(2, 6, 5).await, None);
-    it.node.apply([partition_change(1, 0, -2, Some(&[1, 2]))]);
-    assert_eq!(it.node.cut_for_follower(2, 7, 5).await, None);
+    // The last gap casts doubt on the start of epoch 1.
+    let records = [in_epoch_0(b"abcdef"), vec![(6, 1, b'g'), (8, 1, b'h')]].concat();
+    follow_records(&mut it, &records, 9);
+    it.node.apply([partition_change(1, 0, 2, Some(&[2])), partition_change(1, 0, 1, Some(&[1]))]);
+    assert_eq!(it.settle().await, [0, 6, 9]);
+    for high_watermark in [4, 6] {
+        assert_eq!(it.node.cut_for_follower(2, 6, high_watermark).await, None);
+    }
 }

@@ -456,10 +456,11 @@ fn the_checks_catch_replicas_that_differ() {
     });
 }
 
-/// The leader of a compacted partition is killed with records that its follower lacks, and returns to a third
-/// broker that has copied a gap there. `depose` gets the topic's id and the follower, and makes that the leader.
-fn run_return_to_copied_gap(depose: impl AsyncFn(&mut SimCluster, Uuid, NodeId) + RefUnwindSafe) {
-    let mut topology = three_brokers(2, 1);
+/// Runs `scenario` with the id of a compacted topic that has a first batch, and whose cleaner is eager.
+fn run_compacted(
+    mut topology: Topology,
+    scenario: impl AsyncFn(&mut SimCluster, Uuid) + RefUnwindSafe,
+) {
     topology.settings.extend([
         ("log.roll.ms", "100"),
         ("log.cleaner.backoff.ms", "500"),
@@ -470,14 +471,27 @@ fn run_return_to_copied_gap(depose: impl AsyncFn(&mut SimCluster, Uuid, NodeId) 
         let configs = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")];
         let topic_id = topics::create_unmodelled(&mut client, "t", 1, &configs).await;
         topics::write_values(&mut client, topic_id, 0).await;
+        scenario(cluster, topic_id).await;
+    });
+}
+
+async fn displace_earlier_values(cluster: &SimCluster, topic_id: Uuid) {
+    let mut client = cluster.insisting_client();
+    for _ in 0..6 {
+        topics::write_values(&mut client, topic_id, 0).await;
+        cluster.clock.sleep(SECOND).await;
+    }
+}
+
+/// The leader of a compacted partition goes away with records that its follower lacks, and returns to a third
+/// broker that has copied a gap there. `depose` gets the topic's id and the follower, and makes that the leader.
+fn run_return_to_copied_gap(depose: impl AsyncFn(&mut SimCluster, Uuid, NodeId) + RefUnwindSafe) {
+    run_compacted(three_brokers(2, 1), async |cluster, topic_id| {
         let (deposed, successor) = (cluster.leader(), cluster.follower());
         let copier = brokers_except(deposed).into_iter().find(|it| *it != successor).unwrap();
         depose(cluster, topic_id, successor).await;
+        displace_earlier_values(cluster, topic_id).await;
         let mut client = cluster.insisting_client();
-        for _ in 0..6 {
-            topics::write_values(&mut client, topic_id, 0).await;
-            cluster.clock.sleep(SECOND).await;
-        }
         let replicas = [copier, successor, deposed].map(Into::into).to_vec();
         operator::reassign(&mut client, topic_name("t"), 0, Some(replicas)).await;
         cluster.wait_until(RECOVERY_TIME, "the copy is whole", |it| it.is_in_isr(copier)).await;
@@ -506,5 +520,24 @@ fn records_that_an_unclean_election_has_lost_do_not_survive_in_a_copied_gap() {
         cluster.stop(&[leader]).await;
         cluster.start_and_wait(follower).await;
         operator::elect_unclean_in(&mut cluster.insisting_client(), topic_name("t"), 0).await;
+    });
+}
+
+#[test]
+fn a_follower_keeps_its_records_in_a_gap_that_its_leader_has_made_after_a_crash_of_all() {
+    run_compacted(three_brokers(3, 2), async |cluster, topic_id| {
+        displace_earlier_values(cluster, topic_id).await;
+        let absent = cluster.follower();
+        cluster.stop(&[absent]).await;
+        topics::write_values(&mut cluster.insisting_client(), topic_id, 0).await;
+        cluster.kill(&brokers_except(absent)).await;
+        for broker in brokers_except(absent) {
+            cluster.start(broker).await;
+        }
+        cluster.clock.sleep(20 * SECOND).await;
+        displace_earlier_values(cluster, topic_id).await;
+        cluster.start_complete().await;
+        let warnings = cluster.warnings.of(absent);
+        assert!(!warnings.iter().any(|it| it.contains("cutting committed")), "{warnings:?}");
     });
 }
