@@ -12,6 +12,7 @@ use super::super::model::PartitionKey;
 use super::super::topics::fetch_request;
 use super::super::topology::NodeId;
 use ottla_base::common::Offset;
+use ottla_storage::Log;
 
 type Positions = BTreeMap<(Uuid, i32), Offset>;
 
@@ -37,6 +38,7 @@ async fn run_session(client: &mut ClusterClient) -> Option<()> {
     let mut changes = positions.clone();
     let mut session_id = 0;
     for epoch in 0..FETCHES_PER_SESSION {
+        let earlier_cuts = count_source_cuts(client, broker, &positions);
         let probe = client.call_broker(broker, &request(&positions, isolation_level), 13).await?;
         let in_session = request(&changes, isolation_level)
             .with_session_id(session_id)
@@ -46,9 +48,11 @@ async fn run_session(client: &mut ClusterClient) -> Option<()> {
         let response = client.call_broker(broker, &in_session, 13).await?;
         session_id = Some(response.session_id).filter(|id| *id != 0)?;
         let news = BTreeMap::from_iter(partitions_of(response));
+        let cuts = count_source_cuts(client, broker, &positions);
         for (key, data) in partitions_of(probe) {
             let partition = PartitionKey { topic_id: key.0, index: key.1 };
-            let is_missed = has_records(&data) && !news.contains_key(&key);
+            let is_cut = cuts.get(&key) != earlier_cuts.get(&key);
+            let is_missed = has_records(&data) && !news.contains_key(&key) && !is_cut;
             assert!(
                 !is_missed || is_evicted(client, broker, partition, positions[&key]),
                 "a session at broker {broker} has missed records of {key:?}"
@@ -66,6 +70,21 @@ async fn run_session(client: &mut ClusterClient) -> Option<()> {
         client.think().await.then_some(())?;
     }
     Some(())
+}
+
+/// How often each closed mirror was cut at `broker`. That may take the records that a probe has found.
+fn count_source_cuts(
+    client: &ClusterClient,
+    broker: NodeId,
+    positions: &Positions,
+) -> BTreeMap<(Uuid, i32), u32> {
+    let count = |&(topic_id, index): &(Uuid, i32)| {
+        let replica =
+            client.observer.lock().records.replica(broker, PartitionKey { topic_id, index });
+        let count = replica.filter(|it| it.is_closed())?.peek_log(Log::truncation_count)?;
+        Some(((topic_id, index), count))
+    };
+    positions.keys().filter_map(count).collect()
 }
 
 /// A fetch does not wait for a download if it has other records, or beyond its time.
