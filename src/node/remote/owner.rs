@@ -148,6 +148,9 @@ impl BucketOwner {
         let (owner, precondition) = self.bucket.owner().await?;
         let owner = owner.ok_or(RemoteError::NoOwner)?;
         if !owner.has_token(remote.pending_token) && !owner.has_token(remote.confirmed_token) {
+            if self.image().remote().pending_token != remote.pending_token {
+                return Err(StoreError::Conflict.into());
+            }
             // A deposed controller may not have heard of its successor's token.
             let is_active = self.apis.quorum.leadership().borrow().is_leader;
             return if is_active { Err(BucketError::taken(owner)) } else { Ok(()) };
