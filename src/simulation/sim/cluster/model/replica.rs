@@ -374,24 +374,27 @@ impl PartitionModel {
         self.replica_mut(node).held_end = limits.into_iter().flatten().fold(held_end, Offset::min);
     }
 
+    /// Returns the offset of the first batch from `from` on that the history has lost. Nothing of the
+    /// new history may follow it.
+    fn check_lost_batches(&self, seen: &Sighting<'_>, from: Offset) -> Option<Offset> {
+        let is_in_history = |batch: &Batch| self.history.contains(batch, self.is_compacted());
+        let mut batches = seen.read(from..Offset::MAX).into_iter();
+        let lost = batches.find(|it| !is_in_history(it) && self.was_discarded(it))?;
+        let offset = lost.header.base_offset;
+        let is_continued = batches.any(|it| is_in_history(&it) && !self.was_discarded(&it));
+        assert!(
+            !is_continued || self.is_in_hole(offset),
+            "broker {} has continued the history after the lost batch at {offset}\n{self}",
+            seen.node
+        );
+        Some(offset)
+    }
+
     /// Returns whether the replica has just got rid of the records that the history has lost.
     fn end_staleness(&mut self, seen: &Sighting<'_>) -> bool {
         let Sighting { node, snapshot: now, .. } = *seen;
         let Some(from) = self.replicas[&node].stale_from else { return false };
-        let is_lost = |batch: &Batch| {
-            !self.history.contains(batch, self.is_compacted()) && self.was_discarded(batch)
-        };
-        let own = seen.read(from..Offset::MAX);
-        let first_lost = own.iter().find(|it| is_lost(it)).map(|it| it.header.base_offset);
-        if let Some(offset) = first_lost.filter(|it| !self.is_in_hole(*it)) {
-            let mut later = own.iter().filter(|it| it.header.base_offset > offset);
-            assert!(
-                !later
-                    .any(|it| self.history.contains(it, self.is_compacted())
-                        && !self.was_discarded(it)),
-                "broker {node} has continued the history after the lost batch at {offset}\n{self}"
-            );
-        }
+        let first_lost = self.check_lost_batches(seen, from);
         let has_caught_up = self.registration.isr.contains(&BrokerId(node))
             && !now.is_damaged
             && now.high_watermark == self.history.end()
