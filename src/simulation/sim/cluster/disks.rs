@@ -148,7 +148,10 @@ impl SimCluster {
 
     fn overwrite_file(&self, node: NodeId, path: &Path, content: &[u8]) {
         let before = self.inventory(node);
-        write_durably(&self.files(node), path, content);
+        let files = self.files(node);
+        // A test's snapshot may have a link to the file, and no second copy that could repair it.
+        files.unshare(path).expect("copied");
+        write_durably(&files, path, content);
         self.excuse_damage(node, path, &before);
     }
 
