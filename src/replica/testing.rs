@@ -273,7 +273,9 @@ impl TestNode {
         params.partitions[0].last_fetched_epoch = Some(ottla_base::common::LeaderEpoch(0));
         params.partitions[0].high_watermark = high_watermark;
         let read = self.replicas.reader.fetch(params).await.partitions.remove(0).result.unwrap();
-        read.diverging_epoch.map(|(_, offset)| offset)
+        let (epoch, offset) = read.diverging_epoch?;
+        assert_eq!(epoch.0, 0, "the diverging epoch");
+        Some(offset)
     }
 
     pub fn fetch_params(&self, partitions: &[(i32, Offset, i32)]) -> FetchParams {
