@@ -56,8 +56,7 @@ impl LogReports {
 
     pub fn note_departure(&mut self, image: &Image, id: BrokerId, offset: Offset) {
         for (topic, index, partition) in image.topics().partitions() {
-            let is_electable = partition.isr.contains(&id) || partition.elr.contains(&id);
-            if partition.replicas.len() > 1 && is_electable {
+            if partition.replicas.len() > 1 && partition.is_electable(id) {
                 self.exits.insert((topic.id, index, id), offset);
             }
         }

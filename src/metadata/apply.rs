@@ -281,8 +281,7 @@ fn apply_partition_change(
     if record.leader != LEADER_UNCHANGED {
         partition.leader = to_leader_id(record.leader);
         partition.leader_epoch = LeaderEpoch(partition.leader_epoch.0 + 1);
-        let is_eligible = |id| partition.isr.contains(&id) || partition.elr.contains(&id);
-        if partition.leader.is_some_and(|id| !is_eligible(id)) {
+        if partition.leader.is_some_and(|id| !partition.is_electable(id)) {
             partition.unclean_epoch = partition.leader_epoch;
         }
     }

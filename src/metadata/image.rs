@@ -143,6 +143,12 @@ impl PartitionRegistration {
         index.and_then(|index| self.directories.get(index)).copied().unwrap_or_default()
     }
 
+    /// Whether `id` can be elected without a loss of records.
+    #[inline]
+    pub fn is_electable(&self, id: BrokerId) -> bool {
+        self.isr.contains(&id) || self.elr.contains(&id)
+    }
+
     /// Whether no other broker than `id` can be elected without a loss of records.
     pub fn is_sole_candidate(&self, id: BrokerId) -> bool {
         let mut eligible = self.isr.iter().chain(&self.elr).peekable();

@@ -50,8 +50,7 @@ pub fn register_controller(metrics: &Metrics, apis: &Arc<ControllerApis>) {
 
 /// Whether the new leader may lack committed records. A sole replica has all that there are.
 fn is_unclean_election(before: &PartitionRegistration, after: &PartitionRegistration) -> bool {
-    let may_lack_records = |id| !before.isr.contains(&id) && !before.elr.contains(&id);
-    after.replicas.len() > 1 && after.leader.is_some_and(may_lack_records)
+    after.replicas.len() > 1 && after.leader.is_some_and(|id| !before.is_electable(id))
 }
 
 fn measure_brokers(page: &mut MetricsPage, image: &Image) {

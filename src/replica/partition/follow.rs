@@ -94,12 +94,8 @@ impl Partition {
             {
                 return FollowerStep::Idle;
             }
-            let is_electable = || {
-                let partition = &state.role().partition;
-                partition.isr.contains(&self.broker_id) || partition.elr.contains(&self.broker_id)
-            };
             match state.damaged_from() {
-                Some(_) if is_electable() => FollowerStep::Idle,
+                Some(_) if role.partition.is_electable(self.broker_id) => FollowerStep::Idle,
                 Some(offset) if offset < position.end_offset => {
                     FollowerStep::Repair { position, offset }
                 }

@@ -148,8 +148,7 @@ fn a_follower_that_lost_power_within_its_session_returns_outside_the_isr_and_the
         let images = cluster.observer().images_since(&before);
         let first = images.iter().find(|image| epoch(image) > epoch(&before)).expect("restarted");
         let partition = watched_partition(first);
-        let is_electable = partition.isr.contains(&follower) || partition.elr.contains(&follower);
-        assert!(!is_electable, "{follower:?} in {partition:?}");
+        assert!(!partition.is_electable(follower), "{follower:?} in {partition:?}");
     });
 }
 
