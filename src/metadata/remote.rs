@@ -39,6 +39,10 @@ pub fn folder_id_of(topic: &TopicRecord) -> TopicId {
 }
 
 impl RemoteImage {
+    pub fn knows_token(&self, token: &[u8]) -> bool {
+        token == self.confirmed_token.as_bytes() || token == self.pending_token.as_bytes()
+    }
+
     pub(super) fn apply(&mut self, record: &RemoteStateRecord) {
         self.generation = record.generation;
         self.confirmed_token = record.confirmed_token;

@@ -147,7 +147,7 @@ impl BucketOwner {
         }
         let (owner, precondition) = self.bucket.owner().await?;
         let owner = owner.ok_or(RemoteError::NoOwner)?;
-        if !owner.has_token(remote.pending_token) && !owner.has_token(remote.confirmed_token) {
+        if !remote.knows_token(&owner.token) {
             if self.image().remote().pending_token != remote.pending_token {
                 return Err(StoreError::Conflict.into());
             }

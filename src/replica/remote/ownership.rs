@@ -9,7 +9,7 @@ use super::TierError;
 use ottla_base::common::lock;
 use ottla_base::env::{Clock, Instant};
 use ottla_metadata::{Image, Publisher};
-use ottla_remote::{Bucket, Owner, Points, RemoteError};
+use ottla_remote::{Bucket, Points, RemoteError};
 
 /// The jobs that begin within this time share one request.
 const ANSWER_LIFETIME: Duration = Duration::from_secs(1);
@@ -23,10 +23,6 @@ pub(super) struct Ownership {
     broker_epoch: i64,
     answer: Mutex<Option<(Instant, Result<i64, TierError>)>>,
     points: std::sync::Mutex<Option<Points>>,
-}
-
-fn knows_token(image: &Image, owner: &Owner) -> bool {
-    owner.has_token(image.remote().confirmed_token) || owner.has_token(image.remote().pending_token)
 }
 
 impl Ownership {
@@ -75,8 +71,8 @@ impl Ownership {
             return Err(TierError::Postponed);
         }
         let owner = self.bucket.owner().await?.0.ok_or(RemoteError::NoOwner)?;
-        let is_known =
-            || knows_token(&earlier, &owner) || knows_token(&self.metadata.image(), &owner);
+        let knows_token = |image: &Image| image.remote().knows_token(&owner.token);
+        let is_known = || knows_token(&earlier) || knows_token(&self.metadata.image());
         let mut applied = self.metadata.applied_offset();
         let deadline = self.clock.deadline_in(METADATA_WAIT);
         if self.clock.timeout_at(deadline, applied.wait_for(|_| is_known())).await.is_none() {
