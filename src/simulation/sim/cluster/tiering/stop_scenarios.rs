@@ -92,6 +92,26 @@ fn a_stop_after_a_failed_renewal_uploads_the_last_changes() {
 }
 
 #[test]
+fn a_renewal_that_overtakes_the_last_upload_causes_no_warning() {
+    for seed in 0..4 {
+        run_with_slow_store(single(), seed, async |cluster| {
+            interrupt_renewal(cluster).await;
+            change_setting(cluster).await;
+            // Only the calls that begin with the stop are slow.
+            store(cluster)
+                .set_faults(StoreFaults { latency_max: 3 * SECOND, ..Default::default() });
+            cluster.request_stop(&[1]).await;
+            cluster.clock.sleep(SECOND / 5).await;
+            set_outage(cluster, false);
+            cluster.stop(&[1]).await;
+            let warnings = cluster.warnings.of(1);
+            assert!(!warnings.iter().any(|it| it.contains("stops with metadata")), "{warnings:?}");
+            verify_setting(cluster).await;
+        });
+    }
+}
+
+#[test]
 fn a_last_snapshot_that_the_store_refuses_gets_a_warning() {
     run_with_slow_store(single(), 0, async |cluster| {
         cluster.clock.sleep(10 * SECOND).await;
