@@ -39,7 +39,7 @@ impl Job<'_> {
         }
     }
 
-    /// Where the bucket's batches below `epoch_start` end, or `common_end` if they reach that far.
+    /// Where the bucket's batches below `epoch_start` end, or the largest offset if they reach `common_end`.
     async fn find_gap_start(
         &self,
         manifest: &Manifest,
@@ -49,10 +49,10 @@ impl Job<'_> {
         // Each chunk ends with a batch, so a download that is under way reads none twice.
         let known = self.log.folder.known_chunk(manifest, epoch_start - 1);
         if known.is_some_and(|(entry, _)| entry.base_offset >= common_end) {
-            return Ok(common_end);
+            return Ok(Offset::MAX);
         }
         let read = self.read_current_chunk(manifest, epoch_start - 1).await?;
-        let Some((chunk, _memory)) = read else { return Ok(common_end) };
+        let Some((chunk, _memory)) = read else { return Ok(Offset::MAX) };
         let headers = batches(&chunk.batches).flatten().map(|(header, _)| header);
         let last = headers.take_while(|it| it.base_offset < epoch_start).last();
         Ok(last.map_or(chunk.base_offset, |it| it.next_offset()))
