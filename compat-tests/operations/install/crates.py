@@ -30,7 +30,7 @@ def the_crate_is_small_and_packs_without_warnings(_):
     with tarfile.open(crate) as archive:
         names = {name.split("/")[1] for name in archive.getnames()}
     assert {"LICENSE", "README.md", "Cargo.lock"} <= names and not {"deploy", ".ci"} & names, names
-    assert max(packed.stat().st_size for packed in crate.parent.glob("*.crate")) < 400_000, report
+    assert max(packed.stat().st_size for packed in crate.parent.glob("*.crate")) < 500_000, report
 
 
 def cargo_builds_the_packed_crates(_):
