@@ -272,11 +272,8 @@ impl TestNode {
         params.reader = self.follower_reader(id);
         params.partitions[0].last_fetched_epoch = Some(ottla_base::common::LeaderEpoch(0));
         params.partitions[0].high_watermark = high_watermark;
-        let (epoch, offset) =
-            match self.replicas.reader.fetch(params).await.partitions.remove(0).result {
-                Err(ReplicaError::MovedToTieredStorage(_)) => return None,
-                result => result.unwrap().diverging_epoch?,
-            };
+        let read = self.replicas.reader.fetch(params).await.partitions.remove(0).result.unwrap();
+        let (epoch, offset) = read.diverging_epoch?;
         assert_eq!(epoch.0, 0, "the diverging epoch");
         Some(offset)
     }

@@ -28,8 +28,7 @@ impl GapDoubts {
         params: &PartitionReadParams<'_>,
     ) -> Self {
         let role = state.role();
-        let is_current = params.last_fetched_epoch == Some(role.leader_epoch);
-        if is_current || may_have_skipped(state, id, params.fetch_offset) {
+        if params.last_fetched_epoch == Some(role.leader_epoch) {
             return Self::NONE;
         }
         // A mirror's source may have cut the records of any follower.
@@ -54,26 +53,11 @@ impl GapDoubts {
         if fetch_offset <= certain_end || log.is_epoch_start_exact(epoch_end) {
             return Ok(epoch_end);
         }
-        let mut gap_start =
+        // A segment ends with a batch when it rolls, so no copied gap reaches into the evicted ones.
+        let gap_start =
             kept_end(log, epoch_end).map_err(|it| ReplicaError::from_read_error(&it))?;
-        // A follower that ends among the evicted records skips them, and keeps none of its own.
-        if may_follow_evicted_gap(log, gap_start) {
-            gap_start -= 1;
-        }
         Ok(gap_start.max(certain_end).min(epoch_end))
     }
-}
-
-fn may_follow_evicted_gap(log: &Log, offset: Offset) -> bool {
-    offset == log.local_start_offset() && offset > log.start_offset() && !log.is_never_compacted()
-}
-
-/// Whether the follower of a tiered log has gone on from a position that this leader has accepted. If it
-/// has skipped records, a doubt would have it cut and skip them again and again.
-fn may_have_skipped(state: &PartitionState, follower: BrokerId, fetch_offset: Offset) -> bool {
-    let progress = || state.followers()?.get(follower);
-    state.log().is_some_and(|log| log.history().is_some())
-        && progress().is_some_and(|it| (0..=fetch_offset).contains(&it.end_offset))
 }
 
 #[inline]

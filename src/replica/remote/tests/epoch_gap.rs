@@ -87,26 +87,14 @@ async fn records_above_the_high_watermark_stand_in_for_a_lost_chunk() {
     }
 }
 
-/// An uncleanly elected leader that has evicted the records below 6, where epoch 1 seems to begin.
-async fn start_with_evicted_records(later: &[Record]) -> TieredNode {
+#[tokio::test(start_paused = true)]
+async fn a_copied_gap_is_not_evicted_with_the_segment_before_it() {
     let mut it = replicated(TieredSetup::default()).start().await;
-    follow_records(&mut it, &[in_epoch_0(b"abcdef").as_slice(), later].concat(), 9);
+    follow_records(&mut it, &[in_epoch_0(b"abcdef"), vec![(8, 1, b'g')]].concat(), 9);
     it.node.apply([partition_change(1, 0, 2, Some(&[2])), partition_change(1, 0, 1, Some(&[1]))]);
     assert_eq!(it.settle().await, [0, 6, 9]);
-    it
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_follower_that_ends_with_the_evicted_records_skips_them_once_if_they_may_hide_a_gap() {
-    // The last gap casts doubt on the start of epoch 1.
-    let it = start_with_evicted_records(&[(6, 1, b'g'), (8, 1, b'h')]).await;
-    for (end_offset, cut) in [(6, Some(5)), (6, Some(5)), (5, None), (6, None), (6, None)] {
-        assert_eq!(it.node.cut_for_follower(2, end_offset, 4).await, cut);
+    for high_watermark in [4, 8] {
+        assert_eq!(it.node.cut_for_follower(2, 8, high_watermark).await, Some(6));
+        assert_eq!(it.node.cut_for_follower(2, 6, high_watermark.min(6)).await, None);
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn evicted_records_that_were_never_compacted_hide_no_gap() {
-    let it = start_with_evicted_records(&[(6, 1, b'g'), (7, 1, b'h'), (8, 1, b'i')]).await;
-    assert_eq!(it.node.cut_for_follower(2, 6, 4).await, None);
 }
