@@ -63,6 +63,9 @@ pub struct Owner {
     /// The last generation that began by going back to a moment, or 0.
     #[prost(int64, tag = "16")]
     pub rewound_generation: i64,
+    /// Where the log of this generation's metadata ended for the snapshot, or 0 if that is unknown.
+    #[prost(int64, tag = "17")]
+    pub snapshot_offset: Offset,
 }
 
 /// The groups lose a topic's offsets at once, while the bucket's metadata may keep the topic for longer.

@@ -155,6 +155,10 @@ impl BucketOwner {
             let is_active = self.apis.quorum.leadership().borrow().is_leader;
             return if is_active { Err(BucketError::taken(owner)) } else { Ok(()) };
         }
+        // A successor may have uploaded newer metadata under the same token.
+        if owner.snapshot_offset >= image.end_offset {
+            return Ok(());
+        }
         let claim = self.swap(image, Some(owner), precondition).await?;
         claim.snapshot_failure.map_or(Ok(()), |error| Err(error.into()))
     }
@@ -172,9 +176,7 @@ impl BucketOwner {
             (&self.apis.env.clock, self.apis.committed_metadata.applied_offset());
         loop {
             let owned = match self.renew().await {
-                Ok(Some(image)) => image,
-                // A deposed controller may still take the earlier token for its own.
-                Ok(None) => continue,
+                Ok(image) => image,
                 Err(error) => {
                     self.pause_after(error).await;
                     continue;
@@ -218,8 +220,8 @@ impl BucketOwner {
         clock.sleep(RETRY_PAUSE).await;
     }
 
-    /// Returns the image whose new token the bucket now has, or `None` if it had to get an earlier one first.
-    async fn renew(&self) -> Result<Option<Arc<Image>>, BucketError> {
+    /// Returns the image whose pending token the bucket now has.
+    async fn renew(&self) -> Result<Arc<Image>, BucketError> {
         let new_token = self.apis.env.random.uuid();
         *lock(&self.own_tokens) = vec![self.image().remote().pending_token, new_token];
         let (mut owner, mut precondition) = self.bucket.owner().await?;
@@ -240,12 +242,12 @@ impl BucketOwner {
             Some(it) if it.has_token(remote.pending_token) => {}
             // The last swap may still land, so no other token may take its place.
             None if remote.confirmed_token.is_nil() => {
-                return self.swap(image, owner, precondition).await.map(|_| None);
+                return Ok(self.swap(image, owner, precondition).await?.image);
             }
             Some(it) if it.has_token(remote.confirmed_token) => {
-                return self.swap(image, owner, precondition).await.map(|_| None);
+                return Ok(self.swap(image, owner, precondition).await?.image);
             }
-            None => return self.replace_bucket(image, precondition).await.map(|()| None),
+            None => return self.replace_bucket(image, precondition).await,
             Some(it)
                 if (1..it.generation).contains(&remote.generation) && it.restored_version > 0 =>
             {
@@ -262,7 +264,7 @@ impl BucketOwner {
         let claim = self.swap(image.ok_or(StoreError::Conflict)?, owner, precondition).await?;
         let image = claim.image.clone();
         self.claim.send_replace(Some(Arc::new(claim)));
-        Ok(Some(image))
+        Ok(image)
     }
 
     /// Takes an empty bucket as at the cluster's first start, if the operator has given the old one up.
@@ -270,7 +272,7 @@ impl BucketOwner {
         &self,
         image: Arc<Image>,
         precondition: Precondition,
-    ) -> Result<(), BucketError> {
+    ) -> Result<Arc<Image>, BucketError> {
         let (random, generation) = (&self.apis.env.random, image.remote().generation);
         if self.apis.config.load().remote.replace_generation != Some(generation) {
             return Err(BucketError::Lost(generation));
@@ -287,7 +289,7 @@ impl BucketOwner {
         self.apis.handle.submit(RestoreMetadataParams { records: &[record.into()] }).await?;
         tracing::warn!(generation = generation + 1, "an empty bucket replaces the lost one");
         let image = Some(self.image()).filter(|it| it.remote().pending_token == pending_token);
-        self.swap(image.ok_or(StoreError::Conflict)?, None, precondition).await.map(drop)
+        Ok(self.swap(image.ok_or(StoreError::Conflict)?, None, precondition).await?.image)
     }
 
     async fn restore(
@@ -369,6 +371,9 @@ impl BucketOwner {
             // Without a new token, brokers would neither upload nor free a full bucket.
             failure = self.put_snapshot(draft, &image, &previous, &mut owner).await.err();
             self.snapshot_errors.fetch_add(u64::from(failure.is_some()), Ordering::Relaxed);
+        }
+        if failure.is_none() {
+            owner.snapshot_offset = image.end_offset;
         }
         // The earlier metadata does not fit the partitions that have gone back.
         if let Some(error) = failure.take_if(|_| previous.is_half_restored()) {

@@ -206,6 +206,7 @@ impl<'r> Restore<'r> {
             rewound_generation: point.map_or(old.rewound_generation, |_| generation + 1),
             token: env.random.uuid().into(),
             token_offset: 0,
+            snapshot_offset: 0,
             version: old.version + 1,
             is_restoring: true,
             ..old

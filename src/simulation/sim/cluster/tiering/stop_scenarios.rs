@@ -138,6 +138,26 @@ fn a_controller_that_has_not_reached_the_store_since_its_election_uploads_at_its
 }
 
 #[test]
+fn a_deposed_controller_leaves_what_its_successor_has_uploaded_under_the_same_token() {
+    run_with_slow_store(Topology::separate(), 0, async |cluster| {
+        interrupt_renewal(cluster).await;
+        let deposed = cluster.active_controller();
+        cluster.set_links_from(deposed, LinkState::Cut);
+        cluster.set_links_to(deposed, LinkState::Cut);
+        cluster.clock.sleep(15 * SECOND).await;
+        change_setting(cluster).await;
+        let last = [cluster.active_controller(), deposed];
+        cluster.stop(&[4, 5]).await;
+        cluster.stop(&Vec::from_iter((1..=3).filter(|it| !last.contains(it)))).await;
+        set_outage(cluster, false);
+        for controller in last {
+            cluster.stop(&[controller]).await;
+            verify_setting(cluster).await;
+        }
+    });
+}
+
+#[test]
 fn a_deposed_controller_that_stops_last_leaves_the_newer_metadata() {
     run_with_slow_store(Topology::separate(), 0, async |cluster| {
         interrupt_renewal(cluster).await;
