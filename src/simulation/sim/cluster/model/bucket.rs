@@ -193,9 +193,7 @@ impl PartitionModel {
         let is_own = |it: &Batch| is_judged(it) && !self.history.contains(it, self.is_compacted());
         let own = batches.iter().position(is_own);
         // An upload of an earlier leader, or one that was under way, may land after the cut.
-        let is_added = own.is_some_and(|it| {
-            batches[it].header.base_offset >= before.end_offset && self.was_discarded(&batches[it])
-        });
+        let is_added = own.is_some_and(|it| self.may_land_late(&batches[it], end_offset, &before));
         let was_cut = self.losses.last().is_some_and(|it| it.cause == Cause::SourceCut);
         let is_late = is_added && was_cut && cut.is_some() && !copy.manifest.is_tiered();
         let is_overtaken = is_added && is_deposed && self.may_lead_without_bucket();
@@ -219,6 +217,14 @@ impl PartitionModel {
         self.excuse_keys_of_hole(before.end_offset, &batches);
         self.bucket = Some(copy);
         self.check_uploaded(&batches, offsets);
+    }
+
+    /// Whether an upload that began before the last loss may have brought this lost `batch`. It has
+    /// continued the manifest `before`, or has replaced that after an earlier loss.
+    fn may_land_late(&self, batch: &Batch, end_offset: Offset, before: &Manifest) -> bool {
+        let is_replacement = (end_offset..before.end_offset).contains(&self.end_before_last_loss);
+        self.was_discarded(batch)
+            && (batch.header.base_offset >= before.end_offset || is_replacement)
     }
 
     fn check_uploaded(&mut self, batches: &[Batch], offsets: Range<Offset>) {

@@ -216,6 +216,7 @@ impl PartitionModel {
             self.excuse_displaced_keys(offset, offset);
         }
         self.unhealed_loss = Some(loss.cause);
+        self.end_before_last_loss = self.history.end();
         self.has_lost_gaps |= self.history.has_gaps();
         self.holes.iter_mut().for_each(|it| it.end = it.end.min(offset));
         for entry in self.history.range(0..offset) {

@@ -39,6 +39,7 @@ pub struct PartitionModel {
     pub losses: Vec<Loss>,
     /// The last of those, until all replicas are whole again.
     pub(super) unhealed_loss: Option<Cause>,
+    pub(super) end_before_last_loss: Offset,
     /// The batches that faults have taken since the clients' expectations were last renewed.
     pub(super) recently_lost: BTreeMap<(Offset, LeaderEpoch), Batch>,
     /// A part of the history that was cut had gaps.
