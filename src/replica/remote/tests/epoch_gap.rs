@@ -90,9 +90,10 @@ async fn records_above_the_high_watermark_stand_in_for_a_lost_chunk() {
 #[tokio::test(start_paused = true)]
 async fn a_copied_gap_is_not_evicted_with_the_segment_before_it() {
     let mut it = replicated(TieredSetup::default()).start().await;
-    follow_records(&mut it, &[in_epoch_0(b"abcdef"), vec![(8, 1, b'g')]].concat(), 9);
+    let records = [in_epoch_0(b"abcdef"), vec![(8, 1, b'g'), (9, 1, b'h')]].concat();
+    follow_records(&mut it, &records, 10);
     it.node.apply([partition_change(1, 0, 2, Some(&[2])), partition_change(1, 0, 1, Some(&[1]))]);
-    assert_eq!(it.settle().await, [0, 6, 9]);
+    assert_eq!(it.settle().await, [0, 6, 10]);
     for high_watermark in [4, 8] {
         assert_eq!(it.node.cut_for_follower(2, 8, high_watermark).await, Some(6));
         assert_eq!(it.node.cut_for_follower(2, 6, high_watermark.min(6)).await, None);
