@@ -95,8 +95,11 @@ fn a_stop_after_a_failed_renewal_uploads_the_last_changes() {
 fn a_renewal_that_overtakes_the_last_upload_causes_no_warning() {
     for seed in 0..4 {
         run_with_slow_store(single(), seed, async |cluster| {
-            interrupt_renewal(cluster).await;
+            cluster.clock.sleep(10 * SECOND).await;
+            set_outage(cluster, true);
+            topics::create_unmodelled(&mut cluster.insisting_client(), "other", 1, &[]).await;
             change_setting(cluster).await;
+            cluster.clock.sleep(SECOND / 5).await;
             // Only the calls that begin with the stop are slow.
             store(cluster)
                 .set_faults(StoreFaults { latency_max: 3 * SECOND, ..Default::default() });
