@@ -263,6 +263,19 @@ impl PartitionModel {
             || deleted.all(|it| self.is_too_old(&it.batch, wall_ms))
     }
 
+    fn has_expired_below_start(&self, seen: &Sighting<'_>) -> bool {
+        let replica = &self.replicas[&seen.node];
+        // A deposed leader counts the records that it has taken since, even after a restart.
+        let shared_end = match seen.snapshot.is_leader {
+            true => seen.snapshot.high_watermark.min(self.history.end()),
+            false => replica.held_end.min(self.history.end()),
+        };
+        let mut pending = seen.read(replica.stale_from.unwrap_or(shared_end)..Offset::MAX);
+        pending.retain(|it| !self.history.contains(it, false));
+        let pending_bytes = pending.iter().map(|it| it.bytes.len()).sum();
+        self.has_expired(seen.log.start_offset(), pending_bytes, seen.wall_ms)
+    }
+
     fn check_start(&mut self, seen: &Sighting<'_>) {
         let Sighting { node, log, .. } = *seen;
         let start = log.start_offset();
@@ -273,26 +286,17 @@ impl PartitionModel {
         }
         let damage = replica.damage.as_ref().filter(|it| it.cause == Cause::FileDamage);
         if damage.is_some_and(|it| start <= it.offsets.end) {
-            if seen.snapshot.is_leader && self.permitted_loss().is_some_and(|it| it.from < start) {
+            let is_lost = self.permitted_loss().is_some_and(|it| it.from < start);
+            let has_expired = || start > self.start_max && self.has_expired_below_start(seen);
+            if seen.snapshot.is_leader && (is_lost || has_expired()) {
                 self.excuse_start(start);
             }
             return;
         }
         if start > self.start_max {
-            // A deposed leader counts the records that it has taken since, even after a restart.
-            let shared_end = match seen.snapshot.is_leader {
-                true => seen.snapshot.high_watermark.min(self.history.end()),
-                false => replica.held_end.min(self.history.end()),
-            };
-            let mut pending = seen.read(replica.stale_from.unwrap_or(shared_end)..Offset::MAX);
-            pending.retain(|it| !self.history.contains(it, false));
-            let pending_bytes = pending.iter().map(|it| it.bytes.len()).sum();
             // The share coordinator deletes what it no longer needs, and its workers judge that.
             let is_pruned = self.name.starts_with(SHARE_TOPIC);
-            if !is_pruned
-                && !self.is_resetting
-                && !self.has_expired(start, pending_bytes, seen.wall_ms)
-            {
+            if !is_pruned && !self.is_resetting && !self.has_expired_below_start(seen) {
                 let kind = if self.is_compacted() { "compacted" } else { "plain" };
                 report(format!(
                     "broker {node} has raised the start of a {kind} log to {start} unasked\n{self}"
