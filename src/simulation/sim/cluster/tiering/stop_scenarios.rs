@@ -1,7 +1,7 @@
 //! An orderly stop of all nodes leaves everything in the bucket, whatever the controller was doing there.
 
 use super::super::topics;
-use super::super::topology::Topology;
+use super::super::topology::{NodeId, Topology};
 use super::points::owner;
 use super::scenarios::{TOPIC, key, prepare, single, write};
 use super::*;
@@ -56,6 +56,16 @@ async fn interrupt_renewal(cluster: &SimCluster) {
     }
     set_outage(cluster, true);
     cluster.clock.sleep(SECOND / 5).await;
+}
+
+/// Returns the controller that is cut off. The store stays away.
+async fn depose_during_renewal(cluster: &mut SimCluster) -> NodeId {
+    interrupt_renewal(cluster).await;
+    let deposed = cluster.active_controller();
+    cluster.set_links_from(deposed, LinkState::Cut);
+    cluster.set_links_to(deposed, LinkState::Cut);
+    cluster.clock.sleep(15 * SECOND).await;
+    deposed
 }
 
 #[test]
@@ -143,11 +153,7 @@ fn a_controller_that_has_not_reached_the_store_since_its_election_uploads_at_its
 #[test]
 fn a_deposed_controller_leaves_what_its_successor_has_uploaded_under_the_same_token() {
     run_with_slow_store(Topology::separate(), 0, async |cluster| {
-        interrupt_renewal(cluster).await;
-        let deposed = cluster.active_controller();
-        cluster.set_links_from(deposed, LinkState::Cut);
-        cluster.set_links_to(deposed, LinkState::Cut);
-        cluster.clock.sleep(15 * SECOND).await;
+        let deposed = depose_during_renewal(cluster).await;
         change_setting(cluster).await;
         let last = [cluster.active_controller(), deposed];
         cluster.stop(&[4, 5]).await;
@@ -163,11 +169,7 @@ fn a_deposed_controller_leaves_what_its_successor_has_uploaded_under_the_same_to
 #[test]
 fn a_deposed_controller_that_stops_last_leaves_the_newer_metadata() {
     run_with_slow_store(Topology::separate(), 0, async |cluster| {
-        interrupt_renewal(cluster).await;
-        let deposed = cluster.active_controller();
-        cluster.set_links_from(deposed, LinkState::Cut);
-        cluster.set_links_to(deposed, LinkState::Cut);
-        cluster.clock.sleep(15 * SECOND).await;
+        let deposed = depose_during_renewal(cluster).await;
         set_outage(cluster, false);
         cluster.clock.sleep(3 * SECOND).await;
         change_setting(cluster).await;
