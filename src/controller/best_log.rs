@@ -95,14 +95,13 @@ impl<'a> LogSurvey<'a> {
 
     /// The replicas that have not answered and may have more than those that have.
     pub fn missing(&self) -> Vec<BrokerId> {
-        let PartitionRegistration { isr, elr, .. } = self.partition;
         let committed = self.reports().map(|(_, log)| log.high_watermark).max();
         let has_loss = self.best_report().map(|(_, log)| log.end_offset) < committed;
         let may_have_more = |id: BrokerId, answer: LogAnswer<'_>| match answer {
             LogAnswer::Reported(_) | LogAnswer::Unknown => false,
             LogAnswer::Pending => true,
             LogAnswer::Absent { was_recent } => {
-                let is_member = isr.contains(&id) || elr.contains(&id) || self.is_last_member(id);
+                let is_member = self.partition.is_electable(id) || self.is_last_member(id);
                 is_member || was_recent || has_loss
             }
         };
