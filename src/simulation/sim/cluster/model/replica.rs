@@ -279,16 +279,18 @@ impl PartitionModel {
     fn check_start(&mut self, seen: &Sighting<'_>) {
         let Sighting { node, log, .. } = *seen;
         let start = log.start_offset();
+        let replica = &self.replicas[&node];
         // Retention may have gone on in the part of the history that was lost.
-        if self.replicas[&node].stale_from.is_some_and(|from| from < start) {
+        if replica.stale_from.is_some_and(|from| from < start) {
             return;
         }
-        if start > self.start_max && self.has_expired_below_start(seen) {
-            self.excuse_start(start);
-        }
-        let damage = self.replicas[&node].damage.as_ref();
-        if damage.is_some_and(|it| it.cause == Cause::FileDamage && start <= it.offsets.end) {
-            if seen.snapshot.is_leader && self.permitted_loss().is_some_and(|it| it.from < start) {
+        let damage = replica.damage.as_ref().filter(|it| it.cause == Cause::FileDamage);
+        if damage.is_some_and(|it| start <= it.offsets.end) {
+            let is_lost = self.permitted_loss().is_some_and(|it| it.from < start);
+            // Retention deletes only committed records, while damage can take later ones too.
+            let is_committed = (self.start_max + 1..=self.history.end()).contains(&start);
+            let has_expired = || is_committed && self.has_expired_below_start(seen);
+            if seen.snapshot.is_leader && (is_lost || has_expired()) {
                 self.excuse_start(start);
             }
             return;
@@ -296,7 +298,7 @@ impl PartitionModel {
         if start > self.start_max {
             // The share coordinator deletes what it no longer needs, and its workers judge that.
             let is_pruned = self.name.starts_with(SHARE_TOPIC);
-            if !is_pruned && !self.is_resetting {
+            if !is_pruned && !self.is_resetting && !self.has_expired_below_start(seen) {
                 let kind = if self.is_compacted() { "compacted" } else { "plain" };
                 report(format!(
                     "broker {node} has raised the start of a {kind} log to {start} unasked\n{self}"
