@@ -147,17 +147,21 @@ impl BucketOwner {
         }
         let (owner, precondition) = self.bucket.owner().await?;
         let owner = owner.ok_or(RemoteError::NoOwner)?;
+        let is_active = self.apis.quorum.leadership().borrow().is_leader;
         if !remote.knows_token(&owner.token) {
             if self.image().remote().pending_token != remote.pending_token {
                 return Err(StoreError::Conflict.into());
             }
             // A deposed controller may not have heard of its successor's token.
-            let is_active = self.apis.quorum.leadership().borrow().is_leader;
             return if is_active { Err(BucketError::taken(owner)) } else { Ok(()) };
         }
         // A successor may have uploaded newer metadata under the same token.
         if owner.snapshot_offset >= image.end_offset {
             return Ok(());
+        }
+        // One of an earlier release notes no offset, so only the active controller can tell that it has more.
+        if owner.snapshot_offset == 0 && owner.has_token(remote.pending_token) && !is_active {
+            return Err(StoreError::Conflict.into());
         }
         let claim = self.swap(image, Some(owner), precondition).await?;
         claim.snapshot_failure.map_or(Ok(()), |error| Err(error.into()))
@@ -176,7 +180,9 @@ impl BucketOwner {
             (&self.apis.env.clock, self.apis.committed_metadata.applied_offset());
         loop {
             let owned = match self.renew().await {
-                Ok(image) => image,
+                Ok(Some(image)) => image,
+                // Disks from long before that swap know its token too, and must not get the bucket.
+                Ok(None) => continue,
                 Err(error) => {
                     self.pause_after(error).await;
                     continue;
@@ -220,8 +226,8 @@ impl BucketOwner {
         clock.sleep(RETRY_PAUSE).await;
     }
 
-    /// Returns the image whose pending token the bucket now has.
-    async fn renew(&self) -> Result<Arc<Image>, BucketError> {
+    /// Returns the image whose new token the bucket now has, or `None` if it had to get an earlier one first.
+    async fn renew(&self) -> Result<Option<Arc<Image>>, BucketError> {
         let new_token = self.apis.env.random.uuid();
         *lock(&self.own_tokens) = vec![self.image().remote().pending_token, new_token];
         let (mut owner, mut precondition) = self.bucket.owner().await?;
@@ -242,12 +248,12 @@ impl BucketOwner {
             Some(it) if it.has_token(remote.pending_token) => {}
             // The last swap may still land, so no other token may take its place.
             None if remote.confirmed_token.is_nil() => {
-                return Ok(self.swap(image, owner, precondition).await?.image);
+                return self.swap(image, owner, precondition).await.map(|_| None);
             }
             Some(it) if it.has_token(remote.confirmed_token) => {
-                return Ok(self.swap(image, owner, precondition).await?.image);
+                return self.swap(image, owner, precondition).await.map(|_| None);
             }
-            None => return self.replace_bucket(image, precondition).await,
+            None => return self.replace_bucket(image, precondition).await.map(|()| None),
             Some(it)
                 if (1..it.generation).contains(&remote.generation) && it.restored_version > 0 =>
             {
@@ -264,7 +270,7 @@ impl BucketOwner {
         let claim = self.swap(image.ok_or(StoreError::Conflict)?, owner, precondition).await?;
         let image = claim.image.clone();
         self.claim.send_replace(Some(Arc::new(claim)));
-        Ok(image)
+        Ok(Some(image))
     }
 
     /// Takes an empty bucket as at the cluster's first start, if the operator has given the old one up.
@@ -272,7 +278,7 @@ impl BucketOwner {
         &self,
         image: Arc<Image>,
         precondition: Precondition,
-    ) -> Result<Arc<Image>, BucketError> {
+    ) -> Result<(), BucketError> {
         let (random, generation) = (&self.apis.env.random, image.remote().generation);
         if self.apis.config.load().remote.replace_generation != Some(generation) {
             return Err(BucketError::Lost(generation));
@@ -289,7 +295,7 @@ impl BucketOwner {
         self.apis.handle.submit(RestoreMetadataParams { records: &[record.into()] }).await?;
         tracing::warn!(generation = generation + 1, "an empty bucket replaces the lost one");
         let image = Some(self.image()).filter(|it| it.remote().pending_token == pending_token);
-        Ok(self.swap(image.ok_or(StoreError::Conflict)?, None, precondition).await?.image)
+        self.swap(image.ok_or(StoreError::Conflict)?, None, precondition).await.map(drop)
     }
 
     async fn restore(

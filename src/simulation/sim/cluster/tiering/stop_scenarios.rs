@@ -7,6 +7,7 @@ use super::scenarios::{TOPIC, key, prepare, single, write};
 use super::*;
 use ottla_base::env::LinkState;
 use ottla_protocol::records::metadata::MetadataRecord;
+use ottla_remote::{Owner, Precondition};
 
 /// Only a new topic or broker makes the controller renew its token, and that takes a while.
 fn run_with_slow_store(topology: Topology, seed: u64, test: impl AsyncFnOnce(&mut SimCluster)) {
@@ -150,19 +151,57 @@ fn a_controller_that_has_not_reached_the_store_since_its_election_uploads_at_its
     });
 }
 
+/// Returns a deposed controller, which still runs. Its successor has uploaded under the same token.
+async fn stop_successor(cluster: &mut SimCluster) -> NodeId {
+    let deposed = depose_during_renewal(cluster).await;
+    change_setting(cluster).await;
+    let successor = cluster.active_controller();
+    cluster.stop(&[4, 5]).await;
+    cluster.stop(&Vec::from_iter((1..=3).filter(|it| ![successor, deposed].contains(it)))).await;
+    set_outage(cluster, false);
+    cluster.stop(&[successor]).await;
+    verify_setting(cluster).await;
+    deposed
+}
+
 #[test]
 fn a_deposed_controller_leaves_what_its_successor_has_uploaded_under_the_same_token() {
     run_with_slow_store(Topology::separate(), 0, async |cluster| {
-        let deposed = depose_during_renewal(cluster).await;
+        let deposed = stop_successor(cluster).await;
+        cluster.stop(&[deposed]).await;
+        verify_setting(cluster).await;
+    });
+}
+
+#[test]
+fn a_deposed_controller_leaves_what_a_successor_of_an_earlier_release_has_uploaded() {
+    run_with_slow_store(Topology::separate(), 0, async |cluster| {
+        let deposed = stop_successor(cluster).await;
+        let earlier = Owner { snapshot_offset: 0, ..owner(cluster).await };
+        let bucket = Bucket(Arc::new(store(cluster).view()));
+        bucket.swap_owner(&earlier, Precondition::None).await.expect("written");
+        cluster.stop(&[deposed]).await;
+        verify_setting(cluster).await;
+        assert!(cluster.warnings.of(deposed).iter().any(|it| it.contains("stops with metadata")));
+    });
+}
+
+#[test]
+fn disks_from_before_a_late_swap_leave_the_newer_metadata() {
+    run_with_slow_store(single(), 0, async |cluster| {
+        interrupt_renewal(cluster).await;
+        let backup = cluster.back_up(1);
         change_setting(cluster).await;
-        let last = [cluster.active_controller(), deposed];
-        cluster.stop(&[4, 5]).await;
-        cluster.stop(&Vec::from_iter((1..=3).filter(|it| !last.contains(it)))).await;
         set_outage(cluster, false);
-        for controller in last {
-            cluster.stop(&[controller]).await;
-            verify_setting(cluster).await;
-        }
+        cluster.clock.sleep(5 * SECOND).await;
+        verify_setting(cluster).await;
+        cluster.kill(&[1]).await;
+        let mut copy = cluster.neighbour();
+        copy.restore(1, &backup).await;
+        copy.start_complete().await;
+        cluster.clock.sleep(5 * SECOND).await;
+        copy.kill(&[1]).await;
+        verify_setting(cluster).await;
     });
 }
 
