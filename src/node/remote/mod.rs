@@ -83,6 +83,8 @@ enum BucketError {
         "the active controller has yet to restore the metadata; it needs the same settings, and its log has any error"
     )]
     RestorePending,
+    #[error("this controller is no longer active, and cannot tell whether the bucket has more")]
+    Deposed,
     #[error("the metadata cannot be encoded: {0}")]
     Encoding(String),
     #[error("the bucket has no metadata, because its cluster never uploaded any")]

@@ -14,7 +14,7 @@ use super::restore::Restore;
 use super::snapshot::snapshot_records;
 use super::{BucketError, RETRY_PAUSE, WARNING_INTERVAL};
 use crate::NodeContext;
-use ottla_base::common::lock;
+use ottla_base::common::{Offset, lock};
 use ottla_base::env::Instant;
 use ottla_base::machine::Journal;
 use ottla_base::telemetry::{RateLimit, ScrapedMetric};
@@ -41,6 +41,37 @@ pub(super) struct Claim {
     time: Instant,
     /// Why the bucket still has an earlier snapshot.
     snapshot_failure: Option<StoreError>,
+}
+
+/// How the bucket's metadata compares with an image.
+enum StoredMetadata {
+    Older,
+    /// It is the same, or a successor has uploaded newer metadata under the same token.
+    UpToDate,
+    /// It is under the image's token, but from a release that notes no offset.
+    Unknown,
+    /// It is under a token that the image lacks.
+    Foreign,
+}
+
+impl StoredMetadata {
+    fn compare(owner: &Owner, image: &Image) -> Self {
+        match owner.snapshot_offset {
+            _ if !image.remote().knows_token(&owner.token) => Self::Foreign,
+            0 if owner.has_token(image.remote().pending_token) => Self::Unknown,
+            offset if offset < image.end_offset => Self::Older,
+            _ => Self::UpToDate,
+        }
+    }
+}
+
+/// A snapshot under an earlier token precedes the pending one, even if it came from disks with a longer log.
+fn inherited_offset(owner: &Owner, image: &Image) -> Offset {
+    let remote = image.remote();
+    if owner.has_token(remote.pending_token) {
+        return owner.snapshot_offset;
+    }
+    owner.snapshot_offset.min(remote.pending_offset)
 }
 
 fn is_same_state(draft: &SnapshotDraft, owner: &Owner) -> bool {
@@ -137,7 +168,8 @@ impl BucketOwner {
 
     /// A renewal may be under way or may have failed, so the bucket can have either token.
     async fn replace_snapshot(&self) -> Result<(), BucketError> {
-        let image = self.image();
+        let leadership = self.apis.quorum.leadership();
+        let (first_leadership, image) = (*leadership.borrow(), self.image());
         let remote = image.remote();
         let is_uploaded = self.claim.borrow().as_ref().is_some_and(|it| {
             it.image.end_offset == image.end_offset && it.snapshot_failure.is_none()
@@ -147,21 +179,19 @@ impl BucketOwner {
         }
         let (owner, precondition) = self.bucket.owner().await?;
         let owner = owner.ok_or(RemoteError::NoOwner)?;
-        let is_active = self.apis.quorum.leadership().borrow().is_leader;
-        if !remote.knows_token(&owner.token) {
-            if self.image().remote().pending_token != remote.pending_token {
-                return Err(StoreError::Conflict.into());
-            }
+        // The image is from before the read, so an election since then does not count.
+        let is_active = first_leadership.is_leader && first_leadership == *leadership.borrow();
+        let is_renewed = self.image().remote().pending_token != remote.pending_token;
+        match StoredMetadata::compare(&owner, &image) {
+            StoredMetadata::Older => {}
+            StoredMetadata::UpToDate => return Ok(()),
+            // No controller has more than the active one.
+            StoredMetadata::Unknown if is_active => {}
+            StoredMetadata::Unknown => return Err(BucketError::Deposed),
+            StoredMetadata::Foreign if is_renewed => return Err(StoreError::Conflict.into()),
+            StoredMetadata::Foreign if is_active => return Err(BucketError::taken(owner)),
             // A deposed controller may not have heard of its successor's token.
-            return if is_active { Err(BucketError::taken(owner)) } else { Ok(()) };
-        }
-        // A successor may have uploaded newer metadata under the same token.
-        if owner.snapshot_offset >= image.end_offset {
-            return Ok(());
-        }
-        // One of an earlier release notes no offset, so only the active controller can tell that it has more.
-        if owner.snapshot_offset == 0 && owner.has_token(remote.pending_token) && !is_active {
-            return Err(StoreError::Conflict.into());
+            StoredMetadata::Foreign => return Ok(()),
         }
         let claim = self.swap(image, Some(owner), precondition).await?;
         claim.snapshot_failure.map_or(Ok(()), |error| Err(error.into()))
@@ -253,7 +283,9 @@ impl BucketOwner {
             Some(it) if it.has_token(remote.confirmed_token) => {
                 return self.swap(image, owner, precondition).await.map(|_| None);
             }
-            None => return self.replace_bucket(image, precondition).await.map(|()| None),
+            None => {
+                return self.replace_bucket(image, new_token, precondition).await.map(|()| None);
+            }
             Some(it)
                 if (1..it.generation).contains(&remote.generation) && it.restored_version > 0 =>
             {
@@ -277,6 +309,7 @@ impl BucketOwner {
     async fn replace_bucket(
         &self,
         image: Arc<Image>,
+        pending_token: Uuid,
         precondition: Precondition,
     ) -> Result<(), BucketError> {
         let (random, generation) = (&self.apis.env.random, image.remote().generation);
@@ -285,7 +318,6 @@ impl BucketOwner {
         }
         self.bucket.probe(random.uuid()).await?;
         self.bucket.check_unused().await?;
-        let pending_token = random.uuid();
         let record = RemoteStateRecord {
             generation: generation + 1,
             pending_token,
@@ -369,6 +401,7 @@ impl BucketOwner {
             points: self.points(&image, &previous).filter(|_| format.has_points()),
             written_ms,
             since_ms: previous.since_ms.min(written_ms),
+            snapshot_offset: inherited_offset(&previous, &image),
             ..previous.clone()
         };
         let mut failure = None;

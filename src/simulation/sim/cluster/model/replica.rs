@@ -288,8 +288,9 @@ impl PartitionModel {
         if damage.is_some_and(|it| start <= it.offsets.end) {
             let is_lost = self.permitted_loss().is_some_and(|it| it.from < start);
             // Retention deletes only committed records, while damage can take later ones too.
-            let is_committed = (self.start_max + 1..=self.history.end()).contains(&start);
-            let has_expired = || is_committed && self.has_expired_below_start(seen);
+            let is_raised = start > self.start_max;
+            let is_committed = start <= self.history.end();
+            let has_expired = || is_raised && is_committed && self.has_expired_below_start(seen);
             if seen.snapshot.is_leader && (is_lost || has_expired()) {
                 self.excuse_start(start);
             }

@@ -4,8 +4,10 @@
 //! - `scenarios.rs`: owners of the bucket, outages and elections.
 //! - `restore_scenarios.rs`: restores and `--open`.
 //! - `stop_scenarios.rs`: the last uploads of a cluster that stops.
+//! - `copy_scenarios.rs`: copies of the disks that know the bucket's token.
 //! - `points.rs`, `point_scenarios.rs`: mistakes, and restores to the time before them.
 
+mod copy_scenarios;
 mod point_scenarios;
 pub mod points;
 mod restore_scenarios;

@@ -10,7 +10,11 @@ use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_remote::{Owner, Precondition};
 
 /// Only a new topic or broker makes the controller renew its token, and that takes a while.
-fn run_with_slow_store(topology: Topology, seed: u64, test: impl AsyncFnOnce(&mut SimCluster)) {
+pub(super) fn run_with_slow_store(
+    topology: Topology,
+    seed: u64,
+    test: impl AsyncFnOnce(&mut SimCluster),
+) {
     SimCluster::run(seed, topology, async |cluster| {
         prepare(cluster);
         cluster.topology.settings.extend([
@@ -25,15 +29,26 @@ fn run_with_slow_store(topology: Topology, seed: u64, test: impl AsyncFnOnce(&mu
     });
 }
 
-async fn change_setting(cluster: &SimCluster) {
+pub(super) async fn change_setting(cluster: &SimCluster) {
     configure(&mut cluster.insisting_client(), TOPIC, &[("retention.bytes", "123456")]).await;
 }
 
-async fn verify_setting(cluster: &SimCluster) {
-    let (bucket, owner) = (Bucket(Arc::new(store(cluster).view())), owner(cluster).await);
+pub(super) async fn has_setting(bucket: &Bucket, owner: &Owner) -> bool {
     let records = bucket.read_snapshot(&owner.snapshot, SnapshotFolder::Metadata).await;
     let is_setting = |it: &MetadataRecord| matches!(it, MetadataRecord::Config(it) if &*it.name == "retention.bytes");
-    assert!(records.expect("intact").iter().any(is_setting), "the last setting is lost");
+    records.expect("intact").iter().any(is_setting)
+}
+
+pub(super) async fn verify_setting(cluster: &SimCluster) {
+    let (bucket, owner) = (Bucket(Arc::new(store(cluster).view())), owner(cluster).await);
+    assert!(has_setting(&bucket, &owner).await, "the last setting is lost");
+}
+
+/// Stops `node`, and tells whether it says that the bucket may lack metadata.
+pub(super) async fn warns_at_stop(cluster: &mut SimCluster, node: NodeId) -> bool {
+    let count = cluster.warnings.count();
+    cluster.stop(&[node]).await;
+    cluster.warnings.after(count, node).iter().any(|it| it.contains("stops with metadata"))
 }
 
 async fn verify_last_changes(cluster: &mut SimCluster) {
@@ -48,7 +63,7 @@ async fn verify_last_changes(cluster: &mut SimCluster) {
 }
 
 /// The store goes away between the commit of a token and its swap.
-async fn interrupt_renewal(cluster: &SimCluster) {
+pub(super) async fn interrupt_renewal(cluster: &SimCluster) {
     cluster.clock.sleep(10 * SECOND).await;
     let pending_token = cluster.image().remote().pending_token;
     topics::create_unmodelled(&mut cluster.insisting_client(), "other", 1, &[]).await;
@@ -131,8 +146,26 @@ fn a_last_snapshot_that_the_store_refuses_gets_a_warning() {
         cluster.clock.sleep(10 * SECOND).await;
         change_setting(cluster).await;
         store(cluster).set_faults(StoreFaults { is_full: true, ..Default::default() });
+        assert!(warns_at_stop(cluster, 1).await);
+    });
+}
+
+#[test]
+fn a_stop_while_an_empty_bucket_replaces_a_lost_one_gets_a_warning() {
+    run_with_slow_store(single(), 0, async |cluster| {
         cluster.stop(&[1]).await;
-        assert!(cluster.warnings.of(1).iter().any(|it| it.contains("stops with metadata")));
+        cluster.observer().records.watch_bucket(None);
+        store(cluster).with_objects(|all| all.clear());
+        cluster.topology.settings.push(("ottla.remote.replace.generation", "1"));
+        set_outage(cluster, true);
+        cluster.start_complete().await;
+        set_outage(cluster, false);
+        while cluster.image().remote().generation == 1 {
+            cluster.clock.sleep(SECOND / 1000).await;
+        }
+        let hang = StoreFaults { latency_max: 3600 * SECOND, ..Default::default() };
+        store(cluster).set_faults(hang);
+        assert!(warns_at_stop(cluster, 1).await);
     });
 }
 
@@ -180,27 +213,7 @@ fn a_deposed_controller_leaves_what_a_successor_of_an_earlier_release_has_upload
         let earlier = Owner { snapshot_offset: 0, ..owner(cluster).await };
         let bucket = Bucket(Arc::new(store(cluster).view()));
         bucket.swap_owner(&earlier, Precondition::None).await.expect("written");
-        cluster.stop(&[deposed]).await;
-        verify_setting(cluster).await;
-        assert!(cluster.warnings.of(deposed).iter().any(|it| it.contains("stops with metadata")));
-    });
-}
-
-#[test]
-fn disks_from_before_a_late_swap_leave_the_newer_metadata() {
-    run_with_slow_store(single(), 0, async |cluster| {
-        interrupt_renewal(cluster).await;
-        let backup = cluster.back_up(1);
-        change_setting(cluster).await;
-        set_outage(cluster, false);
-        cluster.clock.sleep(5 * SECOND).await;
-        verify_setting(cluster).await;
-        cluster.kill(&[1]).await;
-        let mut copy = cluster.neighbour();
-        copy.restore(1, &backup).await;
-        copy.start_complete().await;
-        cluster.clock.sleep(5 * SECOND).await;
-        copy.kill(&[1]).await;
+        assert!(warns_at_stop(cluster, deposed).await);
         verify_setting(cluster).await;
     });
 }
