@@ -146,19 +146,20 @@ def production_table(results: Results, rows: dict[str, list[str]]) -> str:
 def describe_runs(runs: dict[str, Results]) -> str:
     """Says once what the runs have in common, and gives each a row for the rest."""
     machines, software = set(), set()
-    table = [["samples", "date", "processor", "binary", "runs of a load", "other work"]]
+    table = [["samples", "date", "processor", "Java", "binary", "runs of a load", "other work"]]
     for name, run in runs.items():
         facts = run.conditions
         machine = MACHINE.fullmatch(facts["machine"]) or sys.exit(f"{run.path} names no processor")
         machines.add(f"{machine['cores']}, {machine['rest']}")
-        software.add(f"Apache Kafka {facts['kafka']} on {facts['java']}, and librdkafka {facts['librdkafka']}")
+        software.add(f"Apache Kafka {facts['kafka']} and librdkafka {facts['librdkafka']}")
         binaries = "; ".join(f"{title(broker)}: `{identity}`" for broker, identity in facts["binaries"].items())
         lines = [line for row in run.rows.values() for line in row.lines.values()]
         count = min(facts["runs"], max(len(samples) for line in lines for samples in line["values"].values()))
         repeats = ("1" if count == 1 else f"up to {count}") + (f", at {facts['scale']:g} times its size" if facts["scale"] != 1 else "")
         shares = [share for row in run.rows.values() for share in row.others()]
         others = f"{statistics.mean(shares) * 100:.0f} %" if shares else "–"
-        table.append([f"[{name}](performance/{name}.jsonl)", facts["date"], machine["processor"], binaries, repeats, others])
+        link = f"[{name}](performance/{name}.jsonl)"
+        table.append([link, facts["date"], machine["processor"], facts["java"], binaries, repeats, others])
     common = f"The machine has {', or '.join(sorted(machines))}.\nThe other software is {', or '.join(sorted(software))}."
     return f"{common}\n\n{markdown(table)}"
 
