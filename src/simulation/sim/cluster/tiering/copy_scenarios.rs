@@ -51,7 +51,7 @@ fn disks_from_before_a_stop_keep_its_metadata_as_a_point() {
         cluster.clock.sleep(10 * SECOND).await;
         copy.kill(&[1]).await;
 
-        let (bucket, newest) = (Bucket(Arc::new(store(cluster).view())), owner(cluster).await);
+        let (bucket, newest) = (bucket(cluster), owner(cluster).await);
         assert!(!has_setting(&bucket, &newest).await, "the bucket follows its owner");
         let states = bucket.kept_states(&newest).await.expect("listed");
         let point = states.iter().rfind(|it| matches!(it.moment, Moment::Time(_)));

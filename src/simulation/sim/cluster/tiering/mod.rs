@@ -58,6 +58,11 @@ fn store(cluster: &SimCluster) -> SimStore {
     cluster.store.clone().expect("a store")
 }
 
+/// Its reads meet no faults.
+fn bucket(cluster: &SimCluster) -> Bucket {
+    Bucket(Arc::new(store(cluster).view()))
+}
+
 pub fn set_outage(cluster: &SimCluster, is_down: bool) {
     store(cluster).set_faults(StoreFaults { is_down, ..StoreFaults::default() });
 }

@@ -1,7 +1,5 @@
 //! Mistakes that the bucket undoes, and restores that must destroy nothing.
 
-use std::sync::Arc;
-
 use super::super::topology::Topology;
 use super::super::workload::Consumer;
 use super::super::{operator, topics};
@@ -11,7 +9,6 @@ use super::*;
 use crate::sim::client::topic_name;
 use ottla_base::common::TopicId;
 use ottla_config::Moment;
-use ottla_remote::Bucket;
 
 fn now(cluster: &SimCluster) -> Moment {
     Moment::Time(cluster.clock.wall_ms())
@@ -273,7 +270,7 @@ fn a_point_knows_when_its_topic_was_deleted_although_the_store_was_away() {
         cluster.clock.sleep(5 * SECOND).await;
         set_outage(cluster, false);
         cluster.clock.sleep(RECOVERY_TIME).await;
-        let bucket = Bucket(Arc::new(store(cluster).view()));
+        let bucket = bucket(cluster);
         let states = bucket.kept_states(&owner(cluster).await).await.unwrap();
         let state = states.last().expect("a point");
         let last = bucket.owner_of(state).await.unwrap().last_moment_of(TopicId(id), state.moment);

@@ -1,7 +1,6 @@
 //! An operator's mistakes, and a restore to a time before them.
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{ListOffsetsRequest, TopicName};
@@ -11,24 +10,23 @@ use super::super::hosts::SimCluster;
 use super::super::model::{Batch, BucketCopy, PartitionKey};
 use super::super::scenarios::SECOND;
 use super::super::{RECOVERY_TIME, operator, topics};
-use super::{set_generation, store};
+use super::{bucket, set_generation, store};
 use crate::sim::client::topic_name;
 use ottla_base::common::{Offset, TopicId};
 use ottla_config::Moment;
 use ottla_protocol::records::metadata::MetadataRecord;
-use ottla_remote::{Bucket, Owner, SnapshotFolder};
+use ottla_remote::{Owner, SnapshotFolder};
 
 pub const POINTS_KEY: &str = "ottla.remote.points.retention.ms";
 pub const POINT_KEY: &str = "ottla.remote.restore.point";
 
 pub async fn owner(cluster: &SimCluster) -> Owner {
-    let bucket = Bucket(Arc::new(store(cluster).view()));
-    bucket.owner().await.expect("intact").0.expect("an owner")
+    bucket(cluster).owner().await.expect("intact").0.expect("an owner")
 }
 
 /// From when on the bucket's metadata has had the topics of all `keys`.
 pub async fn first_time_with(cluster: &SimCluster, keys: &[PartitionKey]) -> i64 {
-    let (bucket, owner) = (Bucket(Arc::new(store(cluster).view())), owner(cluster).await);
+    let (bucket, owner) = (bucket(cluster), owner(cluster).await);
     let mut time_ms = owner.written_ms;
     let mut owners = Vec::new();
     for state in bucket.kept_states(&owner).await.expect("listed") {

@@ -40,7 +40,7 @@ pub(super) async fn has_setting(bucket: &Bucket, owner: &Owner) -> bool {
 }
 
 pub(super) async fn verify_setting(cluster: &SimCluster) {
-    let (bucket, owner) = (Bucket(Arc::new(store(cluster).view())), owner(cluster).await);
+    let (bucket, owner) = (bucket(cluster), owner(cluster).await);
     assert!(has_setting(&bucket, &owner).await, "the last setting is lost");
 }
 
@@ -211,8 +211,7 @@ fn a_deposed_controller_leaves_what_a_successor_of_an_earlier_release_has_upload
     run_with_slow_store(Topology::separate(), 0, async |cluster| {
         let deposed = stop_successor(cluster).await;
         let earlier = Owner { snapshot_offset: 0, ..owner(cluster).await };
-        let bucket = Bucket(Arc::new(store(cluster).view()));
-        bucket.swap_owner(&earlier, Precondition::None).await.expect("written");
+        bucket(cluster).swap_owner(&earlier, Precondition::None).await.expect("written");
         assert!(warns_at_stop(cluster, deposed).await);
         verify_setting(cluster).await;
     });
