@@ -56,12 +56,14 @@ enum StoredMetadata {
 
 impl StoredMetadata {
     fn compare(owner: &Owner, image: &Image) -> Self {
-        match owner.snapshot_offset {
-            _ if !image.remote().knows_token(&owner.token) => Self::Foreign,
-            0 if owner.has_token(image.remote().pending_token) => Self::Unknown,
-            offset if offset < image.end_offset => Self::Older,
-            _ => Self::UpToDate,
+        let remote = image.remote();
+        if !remote.knows_token(&owner.token) {
+            return Self::Foreign;
         }
+        if owner.snapshot_offset == 0 && owner.has_token(remote.pending_token) {
+            return Self::Unknown;
+        }
+        if owner.snapshot_offset < image.end_offset { Self::Older } else { Self::UpToDate }
     }
 }
 
@@ -179,14 +181,14 @@ impl BucketOwner {
         }
         let (owner, precondition) = self.bucket.owner().await?;
         let owner = owner.ok_or(RemoteError::NoOwner)?;
-        // The image is from before the read, so an election since then does not count.
-        let is_active = first_leadership.is_leader && first_leadership == *leadership.borrow();
+        let last_leadership = *leadership.borrow();
+        let is_active = last_leadership.is_leader;
         let is_renewed = self.image().remote().pending_token != remote.pending_token;
         match StoredMetadata::compare(&owner, &image) {
             StoredMetadata::Older => {}
             StoredMetadata::UpToDate => return Ok(()),
-            // No controller has more than the active one.
-            StoredMetadata::Unknown if is_active => {}
+            // No controller has more than the active one, unless its image is from before its election.
+            StoredMetadata::Unknown if is_active && last_leadership == first_leadership => {}
             StoredMetadata::Unknown => return Err(BucketError::Deposed),
             StoredMetadata::Foreign if is_renewed => return Err(StoreError::Conflict.into()),
             StoredMetadata::Foreign if is_active => return Err(BucketError::taken(owner)),
