@@ -6,7 +6,7 @@ from pathlib import Path
 from connection import SECRET, Connection, password_of
 from plan import test
 from real_clients import java_with, run
-from runner import PATIENCE_SECONDS, expect, only_on_ottla
+from runner import PATIENCE_SECONDS, eventually, expect, only_on_ottla
 from server import MECHANISMS, SUBJECT, Node
 
 USERS = ",".join(f"{user}:{password_of(user)}" for user in ("alice", "bob"))
@@ -17,6 +17,11 @@ WAYS = {
     "both": (["--sasl", USERS, "--tls", "auto"], {}, "SASL_SSL"),
     "both as variables": ([], {"OTTLA_SASL": USERS, "OTTLA_TLS": "auto"}, "SASL_SSL"),
 }
+
+
+def open_secrets(node: Node) -> list[Path]:
+    files = (path for path in Path(node.data).rglob("*") if path.is_file() and path.stat().st_mode & 0o077)
+    return [path for path in files if any(word in path.read_bytes() for word in (SECRET.encode(), b"PRIVATE KEY"))]
 
 
 def check(number: int, arguments: list[str], variables: dict[str, str], protocol: str) -> None:
@@ -41,11 +46,8 @@ def check(number: int, arguments: list[str], variables: dict[str, str], protocol
             codes += [connect().plain("bob", "guess"), connect().call("SaslHandshake", 1, mechanism="OAUTHBEARER")]
             expect([answer.error_code for answer in codes], [0, 0, 0, 58, 33], "the logins")
         assert SECRET not in node.output(), "a password is in the log"
-        files = (path for path in Path(node.data).rglob("*") if path.is_file() and path.stat().st_mode & 0o077)
-        open_secrets = [
-            path for path in files if any(word in path.read_bytes() for word in (SECRET.encode(), b"PRIVATE KEY"))
-        ]
-        expect(open_secrets, [], "files with secrets that others may read")
+        # The node may rename or delete a file that has just been listed.
+        expect(eventually(lambda: open_secrets(node)), [], "files with secrets that others may read")
 
 
 for number, (name, way) in enumerate(WAYS.items()):

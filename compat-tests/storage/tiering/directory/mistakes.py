@@ -244,7 +244,8 @@ def the_lag_outlasts_a_restart_and_a_new_bucket_ends_it(store) -> None:
     data = new_directory()
     with start(store, data=data) as broker:
         fill(broker, store, "orders")
-        shutil.rmtree(store.path)
+        # Deleting file by file would race with the node's uploads.
+        store.path.rename(new_directory() / "lost")
         broker.tool("console-producer", "--topic=orders", input="more")
         wait_until(lambda: lag_seconds(broker) >= 3, "the lag grows")
         broker.kill()

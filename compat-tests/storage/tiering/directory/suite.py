@@ -21,7 +21,7 @@ from history import (
 )
 from local_broker import Broker
 from mistakes import MISTAKES
-from verdicts import Shared, check, check_each, detects, expect, finish, main, pattern, wait_until
+from verdicts import Shared, check, check_each, detects, eventually, expect, finish, main, pattern, wait_until
 
 
 class Directory:
@@ -38,7 +38,8 @@ class Directory:
             aside.rename(self.path / folder)
 
     def objects(self) -> dict:
-        return {path: path.read_bytes() for path in self.path.rglob("*") if path.is_file()}
+        """A running node may rename or delete a file that has just been listed."""
+        return eventually(lambda: {path: path.read_bytes() for path in self.path.rglob("*") if path.is_file()})
 
 
 def a_new_replica_copies_only_the_tail_and_serves_everything() -> None:
