@@ -64,10 +64,8 @@ public final class Share {
     /** The next records must be these values with these delivery counts. It acknowledges as many as there are types. */
     private static void expect(KafkaShareConsumer<String, String> consumer, String want, AcknowledgeType... types) throws Exception {
         List<ConsumerRecord<String, String>> records = new ArrayList<>();
-        await(want, () -> {
-            consumer.poll(Duration.ofMillis(200)).forEach(records::add);
-            return !records.isEmpty();
-        });
+        // A poll that begins just as records arrive leaves the consumer fetching in the background, where it takes others' records.
+        consumer.poll(Duration.ofMillis(Kit.PATIENCE_MS)).forEach(records::add);
         equal(want, String.join(" ", records.stream().map(it -> it.value() + it.deliveryCount().orElseThrow()).toList()));
         for (int at = 0; at < types.length; at++) {
             consumer.acknowledge(records.get(at), types[at]);
