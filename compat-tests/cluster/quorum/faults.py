@@ -1,5 +1,6 @@
 """Faults of the shared cluster. The clients go on with the brokers that are up, and afterwards nothing is missing."""
 
+import socket
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -118,6 +119,8 @@ def commit_while_dead() -> None:
 def pause_leader() -> None:
     with fault() as cluster:
         leader = cluster.leader()
+        # During the pause, the other nodes' attempts to connect fill the listener's backlog.
+        connection = socket.create_connection(leader.controller, PATIENCE_SECONDS)
         leader.pause()
         with timed("  a topic is created"):
             topic = cluster.create_topic(cluster.others(leader))
@@ -125,8 +128,7 @@ def pause_leader() -> None:
         shared_workload().work(cluster.others(leader))
         # The kernel accepts the request. In the state that the node wakes up with, it leads and the name is free.
         again = ask.topic_creation(topic, [leader]) | {"validate_only": True}
-        connection = wire.send(leader.controller, wire.encode_request("CreateTopics", 7, **again))
-        connection.settimeout(PATIENCE_SECONDS)
+        connection.sendall(wire.framed(wire.encode_request("CreateTopics", 7, **again)))
         leader.resume()
         code = wire.receive(connection, "CreateTopics", 7).topics[0].error_code
         assert code in (ask.NOT_CONTROLLER, ask.TOPIC_ALREADY_EXISTS, ask.REQUEST_TIMED_OUT), f"error code {code}"
