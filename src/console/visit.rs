@@ -347,12 +347,8 @@ fn append_chunks(mut response: Vec<u8>, chunks: &[ResponseChunk]) -> PageResult<
         match chunk {
             ResponseChunk::Bytes(bytes) => response.extend_from_slice(bytes),
             ResponseChunk::File(slice) => {
-                let start = response.len();
-                response.resize(start + slice.size_bytes, 0);
-                slice
-                    .file
-                    .read_exact_at(&mut response[start..], slice.position)
-                    .map_err(PageError::unavailable)?;
+                let read = slice.file.read_append(&mut response, slice.position, slice.size_bytes);
+                read.map_err(PageError::unavailable)?;
             }
         }
     }
