@@ -65,7 +65,11 @@ public final class Share {
     private static void expect(KafkaShareConsumer<String, String> consumer, String want, AcknowledgeType... types) throws Exception {
         List<ConsumerRecord<String, String>> records = new ArrayList<>();
         // A poll that begins just as records arrive leaves the consumer fetching in the background, where it takes others' records.
-        consumer.poll(Duration.ofMillis(Kit.PATIENCE_MS)).forEach(records::add);
+        // So the first poll is long enough, unless it has fetched only a transaction's marker.
+        await(want, () -> {
+            consumer.poll(Duration.ofMillis(Kit.PATIENCE_MS / 4)).forEach(records::add);
+            return !records.isEmpty();
+        });
         equal(want, String.join(" ", records.stream().map(it -> it.value() + it.deliveryCount().orElseThrow()).toList()));
         for (int at = 0; at < types.length; at++) {
             consumer.acknowledge(records.get(at), types[at]);
