@@ -13,6 +13,6 @@ def test(*arguments, ci="", on="one three one-login three-login"):
     def register(function):
         for setup in on.split():
             name = f"{function.__module__.removeprefix('test_')}.{function.__name__}.{setup}"
-            RUNS.append((name, "ci" if setup in ci.split() else "more", function, ["--test", *SETUPS[setup], *arguments]))
+            RUNS.append((name, "ci" if setup in ci.split() else "setups", function, ["--test", *SETUPS[setup], *arguments]))
 
     return register

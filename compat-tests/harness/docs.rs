@@ -36,7 +36,7 @@ const CLIENTS: &[Subject] = &[
     subject("java-2.8.2", "Java client {JAVA_CLIENT_OLD}"),
     subject("librdkafka", "librdkafka {RDKAFKA_SYS} †"),
     subject("librdkafka-kip848", "librdkafka {RDKAFKA_SYS}, KIP-848 groups †"),
-    subject("librdkafka-more", "librdkafka {RDKAFKA_SYS}, further tests †"),
+    subject("librdkafka-groups-admin", "librdkafka {RDKAFKA_SYS}: groups, transactions, admin †"),
     subject("librdkafka-cluster", "librdkafka {RDKAFKA_SYS}, three brokers in racks †"),
     subject("librdkafka-share", "librdkafka {RDKAFKA_SYS_SHARE}, share groups †"),
     subject("confluent-kafka-python", "confluent-kafka-python {CONFLUENT_KAFKA}"),
@@ -71,8 +71,8 @@ const FRAMEWORKS_AND_TOOLS: &[Subject] = &[
 ];
 
 const KAFKA_TESTS: &[Subject] = &[
-    subject("kafka-tests", "Kafka {KAFKA_TESTS}: group APIs"),
-    subject("kafka-tests-more", "Kafka {KAFKA_TESTS}: other APIs, clients, transactions"),
+    subject("kafka-tests-groups", "Kafka {KAFKA_TESTS}: group APIs"),
+    subject("kafka-tests-apis", "Kafka {KAFKA_TESTS}: other APIs, clients, transactions"),
     subject("kafka-tests-admin", "Kafka {KAFKA_TESTS}: admin client and tools"),
     subject("kafka-tests-streams", "Kafka {KAFKA_TESTS}: Streams"),
     subject("kafka-tests-streams-groups", "Kafka {KAFKA_TESTS}: Streams with streams groups"),
@@ -94,7 +94,7 @@ const TOOLS_AND_CONTAINERS: &[Subject] = &[
          {TESTCONTAINERS_PYTHON}",
     ),
     subject(
-        "containers-more",
+        "containers-vendors",
         "Testcontainers for Node {TESTCONTAINERS_NODE}, testcontainers-modules for Rust \
          {TESTCONTAINERS_RUST}, Quarkus Dev Services {QUARKUS}",
     ),

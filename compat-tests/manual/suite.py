@@ -13,7 +13,7 @@ from verdicts import detects, main
 WORK = Path(os.environ["WORK"])
 DOCS = REPOSITORY / "docs"
 PAGES = sorted(DOCS.rglob("*.md"))
-SLOW_MARK = "<!-- suite: manual-more -->"
+SLOW_MARK = "<!-- suite: manual-applications -->"
 GUIDE_WORDS_MAX = 800
 # A page has the default ports to itself, reaches no other host, and its processes end with it.
 ISOLATION = ["unshare", "--net", "--pid", "--kill-child", "--mount-proc", "sh", "-c", 'ip link set lo up && "$@"; exit', "sh"]
@@ -70,7 +70,7 @@ WRONG_PAGES = [
     (check_guides, "a_command_is_not_run", "```bash\nottla\n```\n", "is never run"),
 ]
 
-if sys.argv[2:] == ["more"]:
+if sys.argv[2:] == ["applications"]:
     main(page_tests(is_slow=True))
 main(
     {

@@ -50,7 +50,7 @@ pub const BROKEN_BROKERS: &[BrokenBroker] = &[
         complaint: "5 records lost",
     },
     BrokenBroker {
-        suite: "jvm",
+        suite: "kits-jvm",
         symptom: "a restore succeeds and restores nothing",
         defect: Defect::WrongInput { right: "POST /test/restore", wrong: "POST /test/snapshot" },
         test: "boot4.ControlTest.aSnapshotIsRestoredAndForked(Ottla)",

@@ -123,7 +123,7 @@ mod tests {
     /// Hashes a suite that uses shared code, in a new place, after writing `text` to `file`.
     fn hash_after(file: &str, text: &str) -> String {
         let root = tempfile::tempdir().unwrap();
-        let files = ["suite/run.sh", "suite/more/run.sh", "shared/version", "shared/code.sh"];
+        let files = ["suite/run.sh", "suite/part/run.sh", "shared/version", "shared/code.sh"];
         for (file, text) in files.map(|file| (file, "1")).into_iter().chain([(file, text)]) {
             let path = root.path().join(file);
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -145,7 +145,7 @@ mod tests {
             "suite/classes",
             "suite/a.tests",
             "suite/suite.toml",
-            "suite/more/run.sh",
+            "suite/part/run.sh",
             "shared/code.sh",
         ] {
             assert_eq!(hash_after(file, "2"), original, "{file}");

@@ -117,7 +117,9 @@ fn built_in(name: &str) -> Result<(Reference, RunFn), String> {
         "restart" => (Recording, restart::run),
         "retention" => (LiveKafka, run_retention),
         "simulation" => (OwnAssertions, |context, _, _| simulation::run(context)),
-        "simulation-more" => (OwnAssertions, |context, _, _| simulation::run_more(context)),
+        "simulation-scenarios" => {
+            (OwnAssertions, |context, _, _| simulation::run_scenarios(context))
+        }
         "tables" => (OwnAssertions, |context, _, _| tables::run(context)),
         "tools" => (LiveKafka, |context, dir, kind| tools::run(context, dir, kind, &[])),
         "tools-security" => (LiveKafka, tools::run_with_security),

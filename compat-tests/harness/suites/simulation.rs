@@ -1,5 +1,5 @@
-//! The suites `simulation` and `simulation-more`, which run what is too slow for `cargo test`: the
-//! deterministic simulations with further seeds, and a cluster of 100 brokers.
+//! The suites `simulation` and `simulation-scenarios`, which run what is too slow for
+//! `cargo test`: the deterministic simulations with further seeds, and a cluster of 100 brokers.
 
 use crate::context::{RunContext, SEEDS_PER_ROUND};
 use crate::verdict::TestResult;
@@ -17,7 +17,7 @@ pub fn run(context: &RunContext) -> Result<Vec<TestResult>, String> {
 }
 
 /// Runs the simulations whose seeds are fixed.
-pub fn run_more(context: &RunContext) -> Result<Vec<TestResult>, String> {
+pub fn run_scenarios(context: &RunContext) -> Result<Vec<TestResult>, String> {
     let mut command = cargo_test(context);
     command.args(["--", "sim::", "--skip", SEARCHES]).env("OTTLA_ALL_CASES", "1");
     run_tests(command)

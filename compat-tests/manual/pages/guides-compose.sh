@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Podman and docker-compose stand in for Docker. They have the image that more/run.sh has built.
+# Podman and docker-compose stand in for Docker. They have the image that applications/run.sh has built.
 mkfifo engine-ready
 "$COMPAT_TESTS/operations/containers/engine" bash -c \
   'podman load --quiet --input "$WORK/image.tar" && export -p > engine.env && echo > engine-ready && sleep infinity' &

@@ -1,4 +1,4 @@
-# Sourced by setup.sh, here and in more/.
+# Sourced by setup.sh, here and in vendors/.
 
 # install_starter FOLDER PINS : copies a starter's folder to the cache and calls `build_FOLDER` there, unless that was
 # done with the same files and pins.

@@ -110,7 +110,7 @@ def the_tarball_has_the_completions(binary: Path) -> None:
 
 
 def each_kit_has_a_readme_with_the_examples_of_the_manual(binary: Path) -> None:
-    """The suites `kits` and `jvm` run the manual's examples."""
+    """The suites `kits` and `kits-jvm` run the manual's examples."""
     version = version_of(binary)
     for suffix in (f"ottla-{version}.tgz", ".go.tar", ".maven.tar"):
         run("tar", "xf", release_file(binary, suffix))

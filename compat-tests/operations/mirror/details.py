@@ -1,4 +1,4 @@
-"""What the tool and the target say and do at limits, on damage and after a move. These tests run only in `mirror-more`."""
+"""What the tool and the target say and do at limits, on damage and after a move. These tests run only in `mirror-faults`."""
 
 import re
 import subprocess

@@ -17,9 +17,9 @@ from proof import check_records, move
 
 TESTS = {
     "a_kafka_node_is_moved_under_load_and_kills_and_back": partial(move, 1, tool_kills=4, ottla_kills=1, kafka_kills=0),
-    "more/three_kafka_nodes_are_moved_under_100_kills_and_back": partial(move, 3, tool_kills=75, ottla_kills=21, kafka_kills=4),
-    **{f"more/{test.__name__}": test for test in mishaps.ON_THREE_NODES},
-    **{f"more/{name}": test for name, test in details.TESTS.items()},
+    "faults/three_kafka_nodes_are_moved_under_100_kills_and_back": partial(move, 3, tool_kills=75, ottla_kills=21, kafka_kills=4),
+    **{f"faults/{test.__name__}": test for test in mishaps.ON_THREE_NODES},
+    **{f"faults/{name}": test for name, test in details.TESTS.items()},
     **behaviours.TESTS,
     **surroundings.TESTS,
     **buckets.TESTS,

@@ -249,7 +249,7 @@ def play(scenario, case, admin):
 def main():
     clients = {"python": python_client.perform}
     if go := os.environ.get("GO_CLIENTS"):
-        commands = {"go": [go, "confluent"], "franz-go": [go, "franz"], "javascript": ["node", HERE / "more/client.js"]}
+        commands = {"go": [go, "confluent"], "franz-go": [go, "franz"], "javascript": ["node", HERE / "languages/client.js"]}
         clients |= {name: program(name, *command) for name, command in commands.items()}
     admin = AdminClient(python_client.KAFKA)
     for writer, format, scenario in itertools.product(clients, FORMATS, SCENARIOS):

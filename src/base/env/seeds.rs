@@ -15,7 +15,7 @@ pub fn run_each<O>(
 }
 
 /// The slowest tests try one of this many cases, so that a crate's tests take seconds. With
-/// `OTTLA_ALL_CASES` set they try all. `.ci/run` and the suite `simulation-more` set it.
+/// `OTTLA_ALL_CASES` set they try all. `.ci/run` and the suite `simulation-scenarios` set it.
 pub fn stride() -> u32 {
     // A prime, so that the sample falls in step with no pattern of the cases.
     if std::env::var_os("OTTLA_ALL_CASES").is_some() { 1 } else { 11 }

@@ -513,7 +513,7 @@ async fn a_consumer_is_sent_to_a_follower_in_its_rack_that_is_in_sync() {
     }
 }
 
-/// Inside the ISR all is as in Kafka, which the suite `cluster-more` asks.
+/// Inside the ISR all is as in Kafka, which the suite `cluster-membership` asks.
 #[tokio::test(start_paused = true)]
 async fn a_follower_serves_consumers_and_names_the_leader_once_it_has_fallen_behind() {
     let out_of_range = None;

@@ -13,7 +13,7 @@ import verdicts
 from projects import GO_RESULT, HERE, PYTEST, PYTEST_RESULT, TAP_RESULT, TSC, Samples, is_wanted, names_in, release, run, title
 
 RUNNERS = Path("{OTTLA_CACHE}/kits-runners-{JEST}-{VITEST}-{KAFKAJS}".format(**os.environ))
-CONTAINERS = HERE / "more/containers"
+CONTAINERS = HERE / "integrations/containers"
 GO_AGES = ("old", "new")
 # The other processor: its number in ELF, and its names for Python, Node and Go.
 OTHER = {"x86_64": (183, "aarch64", "arm64", "arm64"), "aarch64": (62, "x86_64", "x64", "amd64")}
@@ -108,7 +108,7 @@ def the_check_for_a_mac_passes_here(samples):
 def jest_and_vitest_pass(samples):
     project, programs = samples.node(RUNNERS), RUNNERS / "node_modules/.bin"
     for name in ("jest.test.cjs", "vitest.test.mjs"):
-        shutil.copy(HERE / "more" / name, project.folder)
+        shutil.copy(HERE / "integrations" / name, project.folder)
     result_line = r"(?:(?P<passed>✓)|✕|○ skipped) (?P<name>.+?)(?: \(\d+ ms\))?$"
     project.test("jest", result_line, programs / "jest", "--verbose", "--no-colors", "--testTimeout=60000", "/jest.test")
     for pool in ("forks", "threads"):
@@ -174,7 +174,7 @@ STEPS = [
 VITEST_NAMES = [f"vitest {pool}: fork {number} sees only its own records" for pool in ("forks", "threads") for number in (1, 2, 3)]
 NAMES = {
     the_python_sample_passes_under_xdist: names_in("xdist", "python/test_kit.py", "python"),
-    jest_and_vitest_pass: names_in("jest", "more/jest.test.cjs") + VITEST_NAMES,
+    jest_and_vitest_pass: names_in("jest", "integrations/jest.test.cjs") + VITEST_NAMES,
     the_python_container_passes: names_in("python container", CONTAINERS / "test_container.py"),
     the_node_container_passes: names_in("node container", CONTAINERS / "container.test.mts"),
     the_go_container_passes: [name for age in GO_AGES for name in names_in(f"go container, {age}", CONTAINERS / "container_test.go")],

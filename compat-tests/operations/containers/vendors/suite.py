@@ -1,4 +1,4 @@
-"""The suite `containers-more`."""
+"""The suite `containers-vendors`."""
 
 import os
 from functools import partial
