@@ -29,7 +29,7 @@ jobs:
         tuned=$(deploy/tuned-build)
         OTTLA_BINARY=$tuned compat-tests/run
         # The exit code 3 says that the chosen suites have passed.
-        OTTLA_BINARY=$tuned compat-tests/run --only console,containers,flink,from-kafka,java-2.8.2,jvm,kafka-tests,librdkafka,torture || [ $? = 3 ]
+        OTTLA_BINARY=$tuned compat-tests/run --only console,containers,flink,from-kafka,java-2.8.2,kafka-tests-groups,kits-jvm,librdkafka,torture || [ $? = 3 ]
         for platform in linux-x86_64 linux-aarch64 linux-musl-x86_64 macos-aarch64 macos-x86_64 windows-x86_64; do
           kit=$(deploy/tuned-build --kit "$platform")
           [[ $platform != linux*-x86_64 ]] || OTTLA_BINARY=$kit compat-tests/run --only differential,restart || [ $? = 3 ]
