@@ -23,7 +23,7 @@ pub enum Kind {
     Junit,
     /// `run.sh BINARY`. Every test must pass.
     OttlaOnly,
-    /// Rust code, which `suites` finds by the name.
+    /// The `suite.rs` in its folder is a module of the harness, and `suites` finds it by the name.
     BuiltIn,
 }
 

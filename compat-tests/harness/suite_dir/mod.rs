@@ -102,14 +102,21 @@ fn input_files(folder: &Path) -> Result<Vec<PathBuf>, String> {
             if !path.ends_with("__pycache__") && !path.join("run.sh").exists() {
                 files.extend(input_files(&path)?);
             }
-        } else if !NOT_HASHED.iter().any(|name| path.ends_with(name))
-            && !NOT_HASHED_EXTENSIONS.iter().any(|it| path.extension() == Some(it.as_ref()))
-        {
+        } else if is_input(&path) {
             files.push(path);
         }
     }
     files.sort();
     Ok(files)
+}
+
+/// The Rust files of a built-in suite are compiled into the harness, so they count as little as it.
+fn is_input(file: &Path) -> bool {
+    let has_extension = |extension: &str| file.extension() == Some(extension.as_ref());
+    let is_built_in = has_extension("rs") && file.with_file_name("suite.rs").exists();
+    !is_built_in
+        && !NOT_HASHED.iter().any(|name| file.ends_with(name))
+        && !NOT_HASHED_EXTENSIONS.iter().copied().any(has_extension)
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, String> {
@@ -136,8 +143,13 @@ mod tests {
     #[test]
     fn only_what_defines_and_configures_tests_changes_the_hash() {
         let original = hash_after("suite/run.sh", "1");
-        for file in ["suite/run.sh", "suite/cases/new", "suite/broker.properties", "shared/version"]
-        {
+        for file in [
+            "suite/run.sh",
+            "suite/client.rs",
+            "suite/cases/new",
+            "suite/broker.properties",
+            "shared/version",
+        ] {
             assert_ne!(hash_after(file, "2"), original, "{file}");
         }
         for file in [
@@ -145,6 +157,7 @@ mod tests {
             "suite/classes",
             "suite/a.tests",
             "suite/suite.toml",
+            "suite/suite.rs",
             "suite/part/run.sh",
             "shared/code.sh",
         ] {

@@ -1,24 +1,39 @@
-//! The suites: those in Rust, each in a module of its name, and in `scripts` the others. This file
-//! joins a suite's description to its code, and says what its results are compared with.
+//! Joins each suite's description to its code, and says what its results are compared with. A suite
+//! in Rust begins at the `suite.rs` in its folder. `scripts` starts the others.
 
+#[path = "../../storage/compaction/suite.rs"]
 pub mod compaction;
+#[path = "../../protocol/differential/suite.rs"]
 pub mod differential;
+#[path = "../../storage/faults/suite.rs"]
 pub mod faults;
+#[path = "../../storage/formats/suite.rs"]
 pub mod formats;
+#[path = "../../storage/from-kafka/suite.rs"]
 mod from_kafka;
+#[path = "../../protocol/fuzz/suite.rs"]
 mod fuzz;
+#[path = "../../protocol/hostile/suite.rs"]
 pub mod hostile;
+#[path = "../../storage/jbod/suite.rs"]
 pub mod jbod;
+#[path = "../../operations/metrics/suite.rs"]
 pub mod metrics;
+#[path = "../../storage/restart/suite.rs"]
 pub mod restart;
+#[path = "../../storage/retention/suite.rs"]
 pub mod retention;
 pub mod scripts;
+#[path = "../../cluster/simulation/suite.rs"]
 mod simulation;
+#[path = "../../protocol/tables/suite.rs"]
 pub mod tables;
+#[path = "../../operations/tools/suite.rs"]
 pub mod tools;
+#[path = "../../storage/torture/suite.rs"]
 pub mod torture;
 
-use crate::broker::{Broker, BrokerKind};
+use crate::broker::BrokerKind;
 use crate::context::RunContext;
 use crate::suite_dir::description::{self, Description, Kind};
 use crate::suite_dir::oracle::Oracle;
@@ -104,7 +119,7 @@ fn built_in(name: &str) -> Result<(Reference, RunFn), String> {
     use Reference::{LiveKafka, OwnAssertions, Recording};
     let entry: (Reference, RunFn) = match name {
         "compaction" => (Recording, compaction::run),
-        "differential" | "differential-test" => (LiveKafka, run_differential),
+        "differential" | "differential-test" => (LiveKafka, differential::run),
         "faults" | "faults-long" => (OwnAssertions, |context, dir, _| faults::run(context, dir)),
         "formats" => (OwnAssertions, |context, _, _| formats::run(context)),
         "from-kafka" => (Recording, from_kafka::run),
@@ -115,7 +130,7 @@ fn built_in(name: &str) -> Result<(Reference, RunFn), String> {
         "metrics-cluster" => (OwnAssertions, |context, _, _| metrics::cluster::run(context)),
         "probes" => (Recording, run_client),
         "restart" => (Recording, restart::run),
-        "retention" => (LiveKafka, run_retention),
+        "retention" => (LiveKafka, retention::run),
         "simulation" => (OwnAssertions, |context, _, _| simulation::run(context)),
         "simulation-scenarios" => {
             (OwnAssertions, |context, _, _| simulation::run_scenarios(context))
@@ -131,19 +146,4 @@ fn built_in(name: &str) -> Result<(Reference, RunFn), String> {
 
 fn run_client(context: &RunContext, suite_dir: &SuiteDir, kind: BrokerKind) -> Outcome {
     scripts::run_on_broker(context, suite_dir, kind, Vec::new())
-}
-
-fn run_differential(context: &RunContext, suite_dir: &SuiteDir, kind: BrokerKind) -> Outcome {
-    let settings = suite_dir.settings()?;
-    let name = &suite_dir.name;
-    let kafka = Broker::start(BrokerKind::Kafka, context, &format!("{name}-oracle"), &settings)?;
-    let other = Broker::start(kind, context, name, &settings)?;
-    differential::run(context, &kafka, &other)
-}
-
-fn run_retention(context: &RunContext, suite_dir: &SuiteDir, kind: BrokerKind) -> Outcome {
-    let settings = suite_dir.settings()?;
-    let mut kafka = Broker::start(BrokerKind::Kafka, context, "retention-oracle", &settings)?;
-    let mut other = Broker::start(kind, context, "retention", &settings)?;
-    retention::run(context, &mut kafka, &mut other)
 }

@@ -65,7 +65,7 @@ pub fn sources_under(dir: &str) -> Vec<SourceFile> {
 }
 
 fn workspace_sources() -> Vec<SourceFile> {
-    ["src", "benches", "compat-tests/harness"].into_iter().flat_map(sources_under).collect()
+    ["src", "benches", "compat-tests"].into_iter().flat_map(sources_under).collect()
 }
 
 fn identifiers(code: &str) -> impl Iterator<Item = &str> {

@@ -15,6 +15,7 @@ mod scenario;
 
 use crate::broker::{Broker, BrokerKind};
 use crate::context::RunContext;
+use crate::suite_dir::SuiteDir;
 use crate::support::mutations::mutations;
 use crate::verdict::TestResult;
 use crate::wire::connection::{Connection, Response};
@@ -25,12 +26,16 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// Runs the suite against two running brokers. Each version of each case counts as a test.
+/// Each version of each case counts as a test.
 pub fn run(
     context: &RunContext,
-    kafka: &Broker,
-    other: &Broker,
+    suite_dir: &SuiteDir,
+    kind: BrokerKind,
 ) -> Result<Vec<TestResult>, String> {
+    let settings = suite_dir.settings()?;
+    let name = &suite_dir.name;
+    let kafka = Broker::start(BrokerKind::Kafka, context, &format!("{name}-oracle"), &settings)?;
+    let other = Broker::start(kind, context, name, &settings)?;
     let dir = context.root_dir.join("protocol/differential");
     let schemas = Schemas::load(&context.schemas_dir())?;
     let masks = Masks::load(&dir.join("masks"))?;
@@ -53,8 +58,8 @@ pub fn run(
         items.iter().map(|item| plan::play(&player, item)).collect::<Vec<_>>()
     };
     let (kafka_responses, other_responses) = std::thread::scope(|scope| {
-        let other_thread = scope.spawn(|| play(other));
-        (play(kafka), other_thread.join())
+        let other_thread = scope.spawn(|| play(&other));
+        (play(&kafka), other_thread.join())
     });
     let other_responses =
         other_responses.map_err(|_| "the thread for the broker under test panicked")?;

@@ -1,5 +1,5 @@
 //! The `tools` suites, which compare `ottla tools` with Kafka's tools on both brokers. This module
-//! starts the brokers; the cases and their runner are in `operations/tools/`.
+//! starts the brokers; `compare.py` plays the cases.
 
 use crate::broker::settings::Settings;
 use crate::broker::{Broker, BrokerKind, ports};

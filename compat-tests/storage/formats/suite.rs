@@ -1,5 +1,5 @@
 //! The `formats` suite: opens data directories written by earlier Ottla versions
-//! (`formats/*.tar.gz`). Topics, configs, records, offsets, producers and commits must be
+//! (`*.tar.gz`). Topics, configs, records, offsets, producers and commits must be
 //! unchanged, and Kafka's log dumper must accept the files after further writes.
 //!
 //! `create` builds a fixture and `snapshot` captures what a client sees of it. A fixture is the

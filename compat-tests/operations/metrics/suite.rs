@@ -2,6 +2,7 @@
 //! Prometheus JMX exporter. Both are taken after running the suite's `load.py`. `cluster` does
 //! the same for three nodes.
 
+#[path = "cluster/suite.rs"]
 pub mod cluster;
 mod compare;
 mod table;

@@ -23,9 +23,12 @@ const TIMEOUT: Duration = Duration::from_secs(25);
 
 pub fn run(
     context: &RunContext,
-    kafka: &mut Broker,
-    other: &mut Broker,
+    suite_dir: &SuiteDir,
+    kind: BrokerKind,
 ) -> Result<Vec<TestResult>, String> {
+    let settings = suite_dir.settings()?;
+    let kafka = Broker::start(BrokerKind::Kafka, context, "retention-oracle", &settings)?;
+    let mut other = Broker::start(kind, context, "retention", &settings)?;
     let play = |broker: &Broker| -> Vec<(String, Result<(), String>)> {
         let scenarios = scenarios::SCENARIOS;
         let mut inspector = match Inspector::new(context, broker) {
@@ -37,8 +40,8 @@ pub fn run(
             .map(|scenario| (scenario.name.to_string(), scenario.play(&mut inspector)));
         results.chain(offsets::play(context, broker)).collect()
     };
-    let oracle = &*kafka;
-    let subject = &*other;
+    let oracle = &kafka;
+    let subject = &other;
     let (kafka_results, other_results) = std::thread::scope(|scope| {
         let other_results = scope.spawn(|| play(subject));
         (play(oracle), other_results.join())
@@ -56,7 +59,7 @@ pub fn run(
         }
     }
     other.stop(StopSignal::Term)?;
-    tests.extend(kafka_tools::check_dump_log(context, other));
+    tests.extend(kafka_tools::check_dump_log(context, &other));
     Ok(tests)
 }
 
