@@ -4,7 +4,6 @@ import os
 import re
 import shutil
 import struct
-import subprocess
 from collections.abc import Iterator
 from types import SimpleNamespace
 
@@ -44,14 +43,12 @@ class Broker(Node):
         self.may_exit = False
 
     def launch(self) -> None:
-        self.config.write_text("".join(f"{key}={value}\n" for key, value in self.settings.items()))
-        variables = [f"{name}={value}" for name, value in self.environment.items()]
-        command = ["env", "-i", *variables, self.binary, "--config", self.config, f"--http-port={HTTP_PORT}"]
-        with open(self.log, "ab") as log:
-            self.log_start = log.tell()
-            streams = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log}
-            self.process = subprocess.Popen([*self.host.enter, *command], **streams)
+        super().launch()
         self.may_exit = False
+
+    def prepare_command(self) -> list:
+        variables = [f"{name}={value}" for name, value in self.environment.items()]
+        return ["env", "-i", *variables, self.binary, "--config", self.config, f"--http-port={HTTP_PORT}"]
 
 
 def batches(records: bytes) -> Iterator[bytes]:

@@ -3,7 +3,6 @@
 import itertools
 import os
 import random
-import subprocess
 import threading
 import time
 from collections import Counter
@@ -37,11 +36,8 @@ SEED = int(os.environ.get("OTTLA_FAULTS_SEED", 1))
 
 
 class KafkaNode(Broker):
-    def launch(self) -> None:
-        self.config.write_text("".join(f"{key}={value}\n" for key, value in self.settings.items()))
-        with open(self.log, "ab") as log:
-            self.log_start = log.tell()
-            self.process = subprocess.Popen([*self.host.enter, *self.prepare_kafka()], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+    def prepare_command(self) -> list:
+        return self.prepare_kafka()
 
     def wait_until_ready(self) -> None:
         eventually(lambda: self.is_running() and expect_words(self.output(), "Kafka Server started"), seconds=KAFKA_PATIENCE_SECONDS)

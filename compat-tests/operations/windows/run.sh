@@ -3,5 +3,5 @@
 here=$(dirname "$(readlink -f "$0")")
 . "${here%/compat-tests/*}/compat-tests/support/env"
 ROOM=$("$here/setup.sh" | tail -1) || exit 2
-export ROOM
+export ROOM PATIENCE_SECONDS=${PATIENCE_SECONDS:-600}
 exec "$SUPPORT/python/launch" "$ROOM/linux/bin/python" "$here/suite.py" "$@"

@@ -1,21 +1,20 @@
 """A Windows 10 of the suite's own under Wine, and brokers on it."""
 
 import contextlib
-import json
 import os
 import subprocess
 import sys
 import tempfile
-import threading
 from pathlib import Path
 
+import local_broker
 from checkout import REPOSITORY, run
+from verdicts import PATIENCE_SECONDS
 
 HERE = Path(__file__).resolve().parent
 WORK = Path(os.environ["WORK"])
 ROOM = Path(os.environ["ROOM"])
 ZIG = [REPOSITORY / os.environ.get("CARGO_TARGET_DIR", "target") / "cross/tools/bin/python", "-m", "ziglang"]
-PATIENCE_SECONDS = 600
 
 
 def dos(path):
@@ -55,29 +54,16 @@ class Windows(contextlib.AbstractContextManager):
         return output
 
 
-class Broker(contextlib.AbstractContextManager):
-    """Leaving its block stops it as a kit does, and expects an orderly end."""
-
+class Broker(local_broker.Broker):
     def __init__(self, windows, *arguments):
+        variables = [f"{name}={value}" for name, value in windows.variables.items()]
+        command = ["env", "--ignore-environment", f"--chdir={WORK}", *variables, "wine", windows.program]
+        super().__init__("--set=ottla.http.port=0", *arguments, command=command)
         self.windows = windows
-        command = ["wine", windows.program, "--stop-with-stdin", "--port=0", "--set=ottla.http.port=0", *arguments]
-        self.process = subprocess.Popen(command, env=windows.variables, cwd=WORK, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-        killer = threading.Timer(PATIENCE_SECONDS, self.process.kill)
-        killer.daemon = True
-        killer.start()
-        line = self.process.stdout.readline()
-        assert line.startswith("ottla ready "), "the broker did not start"
-        self.ready = json.loads(line.removeprefix("ottla ready "))
-        self.client = {"bootstrap.servers": self.ready["bootstrap"]}
+        self.client = {"bootstrap.servers": self.bootstrap}
 
-    def __exit__(self, *_):
-        if not self.process.stdin.closed:
-            self.process.stdin.close()
-            assert self.process.wait(PATIENCE_SECONDS) == 0
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
+    def request_stop(self):
+        """Windows has no SIGTERM, so this does as a kit does."""
         self.process.stdin.close()
 
     def tool(self, name, *arguments, **options):

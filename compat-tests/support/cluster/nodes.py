@@ -1,12 +1,15 @@
 """Kafka or Ottla nodes with the same settings, each a process on a host and a small disk of its own."""
 
 import errno
+import json
 import os
+import re
 import shutil
 import signal
 import subprocess
 from functools import cache
 from pathlib import Path
+from typing import Self
 
 from network import WORK, Host, run
 from programs import KafkaTools, Outcome
@@ -58,51 +61,19 @@ def tool(*words: object) -> str:
     return outcome.stdout
 
 
-class Node:
-    def __init__(self, id: int, roles: str) -> None:
-        self.id, self.host = id, Host()
-        self.is_broker, self.is_controller = "broker" in roles, "controller" in roles
-        self.external = (self.host.outer_ip, EXTERNAL_PORT)
-        self.internal = (self.host.name, INTERNAL_PORT)
-        self.controller = (self.host.name, CONTROLLER_PORT)
-        self.disk, self.log, self.config = (self.host.directory / name for name in ("disk", "log", "server.properties"))
-        self.data = self.disk / "data"
-        self.disk.mkdir()
-        run("mount", "--types=tmpfs", "--options=size=128m", "tmpfs", self.disk)
-        addresses = {"EXTERNAL": self.external, "INTERNAL": self.internal} if self.is_broker else {}
-        addresses |= {"CONTROLLER": self.controller} if self.is_controller else {}
-        listeners = ",".join(f"{name}://{host}:{port}" for name, (host, port) in addresses.items())
-        self.settings = SETTINGS | {
-            "node.id": id,
-            "process.roles": roles,
-            "log.dirs": self.data,
-            "listeners": listeners,
-        }
-        # Ottla's directories are never formatted.
-        self.kafka_format_options = ["--cluster-id", KAFKA_CLUSTER_ID]
+class NodeProcess:
+    """The process of a Kafka or Ottla node. Unlike those of `local_broker`, it may fail to start, and can be started again."""
+
+    def __init__(self, log: Path) -> None:
+        self.log, self.log_start = log, 0
         self.process: subprocess.Popen | None = None
-        self.log_start = 0
 
-    def __repr__(self) -> str:
-        return f"node {self.id} on {self.host.name}"
-
-    def launch(self) -> None:
-        self.config.write_text("".join(f"{key}={value}\n" for key, value in self.settings.items()))
-        command = (
-            self.prepare_kafka() if IS_KAFKA else [os.environ["SUBJECT"], "--config", self.config, "--http-port=-1"]
-        )
+    def run(self, command: list[str | Path], variables: dict[str, str]) -> None:
         with open(self.log, "ab") as log:
             self.log_start = log.tell()
-            streams = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log}
             # Ottla would read the pinned versions, such as KAFKA_TESTS, as settings.
-            self.process = subprocess.Popen([*self.host.enter, *command], env={"PATH": os.environ["PATH"]}, **streams)
-
-    def prepare_kafka(self) -> list[str | Path]:
-        if not (self.data / "meta.properties").exists():
-            tool("storage", "format", "--config", self.config, *self.kafka_format_options)
-        (WORK / "log4j2.properties").write_text(LOG4J)
-        logging = f"-Dlog4j2.configurationFile={WORK / 'log4j2.properties'}"
-        return [*JAVA, logging, "-cp", f"{os.environ['KAFKA_LIBS']}/*", "kafka.Kafka", self.config]
+            environment = {"PATH": os.environ["PATH"]} | variables
+            self.process = subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def output(self) -> str:
         """What the node has printed since it was last launched."""
@@ -112,11 +83,23 @@ class Node:
         return self.process is not None and self.process.poll() is None
 
     def is_ready(self) -> bool:
-        return ("Kafka Server started" if IS_KAFKA else "ottla ready {") in self.output()
+        return bool(re.search(r"Kafka Server started|ottla ready \{.*\n", self.output()))
 
-    def wait_until_ready(self) -> None:
-        eventually(lambda: expect(self.is_ready() or not self.is_running(), True, f"{self} is ready"))
-        assert self.is_running(), f"{self} exited during startup: {self.output()[-600:]}"
+    def becomes_ready(self) -> bool:
+        """Waits until the node is ready or has exited."""
+
+        def check() -> None:
+            assert self.is_ready() or not self.is_running(), f"{self} is not ready: {self.output()[-600:]}"
+
+        eventually(check)
+        return self.is_ready()
+
+    def wait_until_ready(self) -> Self:
+        assert self.becomes_ready() and self.is_running(), f"{self} exited during startup: {self.output()[-600:]}"
+        return self
+
+    def ready_line(self) -> dict:
+        return json.loads(re.search(r"ottla ready (.*)", self.output())[1])
 
     def pause(self) -> None:
         """Returns once all threads have stopped. Until one of them takes the signal, the others go on answering."""
@@ -131,6 +114,48 @@ class Node:
         if self.process:
             self.process.kill()
             self.process.wait()
+
+
+class Node(NodeProcess):
+    def __init__(self, id: int, roles: str) -> None:
+        self.id, self.host = id, Host()
+        super().__init__(self.host.directory / "log")
+        self.is_broker, self.is_controller = "broker" in roles, "controller" in roles
+        self.external = (self.host.outer_ip, EXTERNAL_PORT)
+        self.internal = (self.host.name, INTERNAL_PORT)
+        self.controller = (self.host.name, CONTROLLER_PORT)
+        self.disk, self.config = self.host.directory / "disk", self.host.directory / "server.properties"
+        self.data = self.disk / "data"
+        self.disk.mkdir()
+        run("mount", "--types=tmpfs", "--options=size=128m", "tmpfs", self.disk)
+        addresses = {"EXTERNAL": self.external, "INTERNAL": self.internal} if self.is_broker else {}
+        addresses |= {"CONTROLLER": self.controller} if self.is_controller else {}
+        listeners = ",".join(f"{name}://{host}:{port}" for name, (host, port) in addresses.items())
+        self.settings = SETTINGS | {
+            "node.id": id,
+            "process.roles": roles,
+            "log.dirs": self.data,
+            "listeners": listeners,
+        }
+        # Ottla's directories are never formatted.
+        self.kafka_format_options = ["--cluster-id", KAFKA_CLUSTER_ID]
+
+    def __repr__(self) -> str:
+        return f"node {self.id} on {self.host.name}"
+
+    def launch(self) -> None:
+        self.config.write_text("".join(f"{key}={value}\n" for key, value in self.settings.items()))
+        self.run([*self.host.enter, *self.prepare_command()], {})
+
+    def prepare_command(self) -> list[str | Path]:
+        return self.prepare_kafka() if IS_KAFKA else [os.environ["SUBJECT"], "--config", self.config, "--http-port=-1"]
+
+    def prepare_kafka(self) -> list[str | Path]:
+        if not (self.data / "meta.properties").exists():
+            tool("storage", "format", "--config", self.config, *self.kafka_format_options)
+        (WORK / "log4j2.properties").write_text(LOG4J)
+        logging = f"-Dlog4j2.configurationFile={WORK / 'log4j2.properties'}"
+        return [*JAVA, logging, "-cp", f"{os.environ['KAFKA_LIBS']}/*", "kafka.Kafka", self.config]
 
     def wipe(self) -> None:
         shutil.rmtree(self.data)

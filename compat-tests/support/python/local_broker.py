@@ -157,9 +157,12 @@ class Broker(RunningBroker):
     def _log_tail(self) -> str:
         return self.log()[-600:]
 
-    def _stop(self) -> None:
+    def request_stop(self) -> None:
         # After the end of stdin the broker would cut a slow shutdown short, and exit with 143.
         self.process.terminate()
+
+    def _stop(self) -> None:
+        self.request_stop()
         self.process.wait(PATIENCE_SECONDS)
         expect(self.process.returncode, self._exit_code, f"the broker's exit code after `{self._log_tail()}`")
 
