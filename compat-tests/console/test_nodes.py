@@ -9,7 +9,7 @@ import wire
 from broker import OWN_PAGE, PATIENCE_SECONDS, Broker, basic, equal, eventually, reserve_port
 from setups import test
 
-REGISTRY_API, CONSOLE_API = 20001, 20002
+REGISTRY_API, QUERY_API = 20001, 20002
 ANN = ["ann", "127.0.0.1"]
 LOGS = {"wants_all": True, "topics": {}}
 RECORD = {"topic": "t", "partition": 0, "offset": 0}
@@ -29,7 +29,7 @@ def call(node, api, body):
 
 
 def ask(node, name, query, user=None):
-    return call(node, CONSOLE_API, compact(json.dumps({"user": user, "name": name, "json": json.dumps(query)})))
+    return call(node, QUERY_API, compact(json.dumps({"user": user, "name": name, "json": json.dumps(query)})))
 
 
 def has_logged(node, *phrases):

@@ -94,11 +94,11 @@ use ottla_security::quota::ClientQuotas;
 use role::Role;
 
 pub(crate) use auto_create::AutoCreations;
-pub use console::QueryMessage;
 pub use controller_apis::ControllerApis;
 pub use controller_dispatch::ControllerDispatcher;
 pub use dispatch::Dispatcher;
 pub use fetch_memory::FetchMemoryLimit;
+pub use handlers::ottla_query::QueryMessage;
 pub use partition_memory::PartitionMemoryLimit;
 pub use registry::Registry;
 pub use request_metrics::RequestCounters;
@@ -129,7 +129,7 @@ pub struct Broker {
     pub share_persister: Arc<StatePersister>,
     pub registry: Registry,
     /// Answers what the consoles and the gauges of lag on other brokers ask.
-    pub console_queries: std::sync::OnceLock<console::QueryHandler>,
+    pub monitoring_queries: std::sync::OnceLock<handlers::ottla_query::QueryHandler>,
     /// `None` if the console is off.
     pub activity: Option<Arc<activity::Activity>>,
     pub markers: LocalMarkerWriter,

@@ -20,7 +20,7 @@ use ottla_broker::{Broker, QueryMessage};
 use ottla_metadata::{Image, SCHEMAS_TOPIC};
 use ottla_net::{PeerPurpose, Reply};
 use ottla_protocol::api::ApiKey;
-use ottla_protocol::messages::OttlaConsoleRequest;
+use ottla_protocol::messages::OttlaQueryRequest;
 use ottla_protocol::peer::{PeerRequest, read_response, write_request};
 use ottla_protocol::wire::ResponseChunk;
 use ottla_registry::{RegistryRequest, RouteKind};
@@ -271,7 +271,7 @@ impl Visit {
         let message = json.and_then(|json| {
             serde_json::to_vec(&QueryMessage { user, name: name.to_owned(), json })
         });
-        let request = OttlaConsoleRequest { message: message.unwrap_or_default().into() };
+        let request = OttlaQueryRequest { message: message.unwrap_or_default().into() };
         let frozen = self.frozen_nodes.borrow().clone();
         let (node, asked) = (self.node.clone(), ids.clone());
         let answers = self.wait(|_| async move {

@@ -14,7 +14,7 @@ use ottla_base::telemetry::{MetricsPage, ScrapedMetric};
 use ottla_broker::{Broker, QueryMessage};
 use ottla_cluster::BrokerPeers;
 use ottla_coordinator::group::GroupOverview;
-use ottla_protocol::messages::OttlaConsoleRequest;
+use ottla_protocol::messages::OttlaQueryRequest;
 
 /// Only so many pairs of group and topic get series: those with members, and then by their lag.
 const SERIES_MAX: usize = 2000;
@@ -100,7 +100,7 @@ impl LagMeter {
         }
         let json = serde_json::to_string(query).ok()?;
         let message = QueryMessage { user: None, name: LogsQuery::NAME.to_owned(), json };
-        let request = OttlaConsoleRequest { message: serde_json::to_vec(&message).ok()?.into() };
+        let request = OttlaQueryRequest { message: serde_json::to_vec(&message).ok()?.into() };
         let peers = self.peers.clone();
         let clock = self.broker.env.clock.clone();
         let (sender, receiver) = mpsc::channel();

@@ -319,7 +319,7 @@ fn assemble_broker(
         share_persister: coordinators.share_persister,
         feature_warnings: RateLimit::once_per(std::time::Duration::from_secs(10)),
         registry: coordinators.registry,
-        console_queries: Default::default(),
+        monitoring_queries: Default::default(),
         activity: context.config.console_access().is_on().then(|| Activity::new(&env.clock)),
         markers: coordinators.markers,
         txn_peers: coordinators.txn_peers,

@@ -42,7 +42,7 @@ impl Monitoring {
         let query_turns = Arc::new(Semaphore::new(QUERY_TURNS));
         let monitoring = Arc::new(Self { console, lag, query_turns });
         let weak = Arc::downgrade(&monitoring);
-        broker.console_queries.get_or_init(|| {
+        broker.monitoring_queries.get_or_init(|| {
             Box::new(move |message| {
                 let monitoring = weak.upgrade();
                 Box::pin(async move { monitoring?.answer_query(message).await })

@@ -237,7 +237,7 @@ api_keys! {
     94  UnregisterController      0..=0    0      both    forwarded;
     20000 OttlaQuorum             0..=0    0      controller local;
     20001 OttlaRegistry           0..=0    0      broker  local;
-    20002 OttlaConsole            0..=0    0      broker  local;
+    20002 OttlaQuery              0..=0    0      broker  local;
     20003 OttlaMirror             0..=0    0      both    forwarded;
 }
 

@@ -7,7 +7,7 @@ use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::{
     AddRaftVoterRequest, AllocateProducerIdsRequest, AlterPartitionRequest,
     AssignReplicasToDirsRequest, BrokerHeartbeatRequest, BrokerRegistrationRequest,
-    ControllerRegistrationRequest, EnvelopeRequest, FetchSnapshotRequest, OttlaConsoleRequest,
+    ControllerRegistrationRequest, EnvelopeRequest, FetchSnapshotRequest, OttlaQueryRequest,
     OttlaQuorumRequest, OttlaRegistryRequest, RemoveRaftVoterRequest, UnregisterBrokerRequest,
     UnregisterControllerRequest, UpdateRaftVoterRequest,
 };
@@ -25,7 +25,7 @@ cluster_rules! {
     EnvelopeRequest: ClusterAction;
     FetchSnapshotRequest: ClusterAction;
     MetadataFetchRequest: ClusterAction;
-    OttlaConsoleRequest: ClusterAction;
+    OttlaQueryRequest: ClusterAction;
     OttlaRegistryRequest: ClusterAction;
     UpdateRaftVoterRequest: ClusterAction;
     AddRaftVoterRequest: Alter, with_error_message;

@@ -69,6 +69,7 @@ mod offset_delete;
 pub mod offset_fetch;
 mod offset_for_leader_epoch;
 mod ottla_mirror;
+pub mod ottla_query;
 mod ottla_registry;
 pub mod produce;
 mod push_telemetry;
@@ -272,7 +273,7 @@ handlers! {
         OffsetDeleteRequest
         OffsetFetchRequest
         OffsetForLeaderEpochRequest
-        OttlaConsoleRequest
+        OttlaQueryRequest
         OttlaRegistryRequest
         PushTelemetryRequest
         SaslAuthenticateRequest

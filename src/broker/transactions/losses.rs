@@ -18,7 +18,7 @@ use ottla_base::reached;
 use ottla_coordinator::txn::{IdleProducer, ProducerIdAndEpoch};
 use ottla_metadata::TXN_TOPIC;
 use ottla_protocol::error::ErrorCode;
-use ottla_protocol::messages::OttlaConsoleRequest;
+use ottla_protocol::messages::OttlaQueryRequest;
 use ottla_replica::{Partition, ProducerStanding};
 
 pub(crate) const QUERY_NAME: &str = "transaction-losses";
@@ -185,9 +185,8 @@ impl Broker {
     ) -> Vec<Option<LossReport>> {
         let json = serde_json::to_string(query).unwrap_or_default();
         let message = QueryMessage { user: None, name: QUERY_NAME.to_owned(), json };
-        let request = OttlaConsoleRequest {
-            message: serde_json::to_vec(&message).unwrap_or_default().into(),
-        };
+        let request =
+            OttlaQueryRequest { message: serde_json::to_vec(&message).unwrap_or_default().into() };
         let image = self.image();
         let others =
             Vec::from_iter(image.alive_brokers().map(|it| it.id).filter(|id| *id != self.id));

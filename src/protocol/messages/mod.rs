@@ -39,8 +39,8 @@ pub mod get_telemetry_subscriptions;
 pub mod initialize_share_group_state;
 pub mod list_offsets;
 pub mod offsets;
-pub mod ottla_console;
 pub mod ottla_mirror;
+pub mod ottla_query;
 pub mod ottla_quorum;
 pub mod ottla_registry;
 pub mod produce;
@@ -323,6 +323,6 @@ api_messages! {
     UnregisterController: own UnregisterControllerRequest, UnregisterControllerResponse in registration;
     OttlaQuorum: own OttlaQuorumRequest, OttlaQuorumResponse in ottla_quorum;
     OttlaRegistry: own OttlaRegistryRequest, OttlaRegistryResponse in ottla_registry;
-    OttlaConsole: own OttlaConsoleRequest, OttlaConsoleResponse in ottla_console;
+    OttlaQuery: own OttlaQueryRequest, OttlaQueryResponse in ottla_query;
     OttlaMirror: own OttlaMirrorRequest, OttlaMirrorResponse in ottla_mirror;
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use ottla_protocol::api::{ApiSpec, supported_apis};
-use ottla_protocol::messages::{OttlaConsoleRequest, OttlaQuorumRequest, OttlaRegistryRequest};
+use ottla_protocol::messages::{OttlaQueryRequest, OttlaQuorumRequest, OttlaRegistryRequest};
 
 fn versions_of(is_included: fn(&ApiSpec) -> bool) -> impl Iterator<Item = (ApiKey, i16)> {
     let apis = supported_apis().filter(move |api| is_included(api));
@@ -75,7 +75,7 @@ fn a_client_without_permissions_gets_kafkas_error_from_every_api() {
             response_frame(client.send_body(key, version, request_body(node, key, version)).await);
             assert_eq!(count(), expected, "{key} v{version}");
         }
-        let response = client.call_as_node(&OttlaConsoleRequest::default()).await;
+        let response = client.call_as_node(&OttlaQueryRequest::default()).await;
         assert_eq!(response.error_code, CLUSTER_DENIED);
         let response = client.call_as_node(&OttlaRegistryRequest::default()).await;
         assert_eq!(response.error_code, CLUSTER_DENIED);

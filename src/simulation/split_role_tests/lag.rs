@@ -7,7 +7,7 @@ use crate::testing::produce;
 use ottla_metadata::GROUP_TOPIC;
 use ottla_protocol::StrBytes;
 use ottla_protocol::messages::offsets::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use ottla_protocol::messages::{OffsetCommitRequest, OttlaConsoleRequest};
+use ottla_protocol::messages::{OffsetCommitRequest, OttlaQueryRequest};
 
 const COORDINATOR: i32 = 2;
 const LEADER: i32 = 3;
@@ -71,7 +71,7 @@ async fn a_leader_answers_the_query_of_release_0_3() {
     let cluster = start_cluster().await;
     let query = json!({ "wants_all": false, "topics": { "t": [[1, 50]] } });
     let message = json!({ "user": null, "name": "survey-logs", "json": query.to_string() });
-    let request = OttlaConsoleRequest { message: message.to_string().into() };
+    let request = OttlaQueryRequest { message: message.to_string().into() };
     let response = cluster.call(LEADER, &request, 0).await;
     let answer: Value = serde_json::from_slice(&response.message).unwrap();
     let report = &answer["Ok"][0][1];
