@@ -8,7 +8,7 @@ use hyper::StatusCode;
 use hyper::header::AUTHORIZATION;
 use serde_json::{Value, json};
 
-use ottla_base::common::{Failure, Secret, parse_duration_ms};
+use ottla_base::common::{Failure, Secret, decode_text, parse_duration_ms};
 use ottla_base::env::{Dialer, Env};
 use ottla_config::{BrokerConfig, StartupSources};
 use ottla_node::{JournalQuery, JournalResult};
@@ -264,8 +264,8 @@ impl Action {
     fn check(&self, answer: &str) -> Result<(), Failure> {
         let Self::Requests { query } = self else { return Ok(()) };
         // The broker has read the query, and written the answer, with these types.
-        let query = query.trim_start_matches('\u{feff}');
-        let query: JournalQuery = serde_json::from_str(query).unwrap_or_default();
+        let query = decode_text(query.as_bytes()).unwrap_or_default();
+        let query: JournalQuery = serde_json::from_str(&query).unwrap_or_default();
         let found: JournalResult = serde_json::from_str(answer).unwrap_or_default();
         found.check(query.min).map_err(|reason| {
             Failure::runtime(reason).hint(match found.dropped {

@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use super::broker_key;
 use super::static_config::ConfigOrigin;
-use ottla_base::common::{Failure, hide_in_value, hide_secrets};
+use ottla_base::common::{EncodingError, Failure, hide_in_value, hide_secrets};
 
 /// An invalid broker, topic or group configuration.
 #[derive(Debug, Clone, thiserror::Error, PartialEq, Eq)]
@@ -35,6 +35,10 @@ impl ConfigError {
 
     pub(crate) fn rule(reason: impl Into<String>) -> Self {
         Self::Rule { reason: reason.into(), hint: None }
+    }
+
+    pub(crate) fn encoding(path: &str, error: EncodingError) -> Self {
+        Self::rule(format!("{path}: {error}"))
     }
 
     pub fn rule_with_hint(reason: impl Into<String>, hint: impl Into<String>) -> Self {

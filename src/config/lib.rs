@@ -6,7 +6,7 @@
 //!   narrows who gets in.
 //! - `startup/` has [`load()`], which merges all sources into a `static_config`. In the container
 //!   image it applies `image/`.
-//! - `encoding` and `properties` read files, `accounts` handles users with passwords, and
+//! - `properties` reads files, `accounts` handles users with passwords, and
 //!   `per_listener` resolves a listener's own TLS and SASL settings.
 //! - `describe` builds DescribeConfigs entries, in the order of `describe_order`. `warnings` says
 //!   which settings have no effect.
@@ -36,7 +36,6 @@ mod access;
 mod accounts;
 mod describe;
 mod describe_order;
-mod encoding;
 mod error;
 mod image;
 mod keys;
@@ -54,7 +53,6 @@ mod warnings;
 pub use access::changes::check_direct_change;
 pub use access::console::ConsoleAccess;
 pub use describe::{ConfigEntry, ConfigSource, describe_cluster_default, describe_subscription};
-pub use encoding::decode as decode_text;
 pub use error::ConfigError;
 pub use image::zookeeper_broker::ZooKeeperConnect;
 pub use keys::broker::{
@@ -83,7 +81,10 @@ pub use keys::value::{
     S3Encryption, StoreCredentials, TimestampType,
 };
 pub use per_listener::HTTP_LISTENER;
-pub use properties::{format_line as format_property, parse as parse_properties};
+pub use properties::{
+    PropertyLine, format_line as format_property, parse as parse_properties,
+    read as read_properties,
+};
 pub use startup::legacy::{KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
 pub use startup::load::load;
 pub use startup::local_cluster::{LOCAL_PEER_HOST, LocalNodePorts};
@@ -105,7 +106,7 @@ pub type ConfigMap = BTreeMap<String, String>;
 /// Fuzz target that parses arbitrary bytes as `server.properties`.
 #[cfg(any(test, feature = "testing"))]
 pub fn fuzz_properties(data: &[u8]) {
-    let Ok(text) = encoding::decode("server.properties", data) else { return };
-    let lines = text.lines().count();
-    assert!(properties::parse(&text).iter().all(|(line, _, _)| *line <= lines + 1));
+    let Ok(settings) = properties::read("server.properties", data) else { return };
+    let lines = data.iter().filter(|byte| matches!(byte, b'\n' | b'\r')).count();
+    assert!(settings.iter().all(|(line, _, _)| *line <= lines + 1));
 }

@@ -1,8 +1,33 @@
 //! Java's properties syntax: comments, separators, continued lines, escapes.
 //! Source: `java.util.Properties.load`.
 
+use crate::error::ConfigError;
+use ottla_base::common::decode_properties;
+
 /// A setting's first line number (1-based), key and value.
 pub type PropertyLine = (usize, String, String);
+
+/// Decodes and parses the properties file at `path`.
+///
+/// # Errors
+/// The file is no text, or a key is not printable ASCII. Any text parses as properties, so a word
+/// processor's file or one in two encodings would otherwise have only unknown keys, and defaults
+/// would replace its settings.
+pub fn read(path: &str, bytes: &[u8]) -> Result<Vec<PropertyLine>, ConfigError> {
+    let text = decode_properties(bytes).map_err(|error| ConfigError::encoding(path, error))?;
+    let mut settings = parse(&text);
+    for (line, key, _) in &mut settings {
+        // Text copied from a web page can have no-break spaces around its keys.
+        *key = key.trim().to_owned();
+        if !key.chars().all(|it| matches!(it, ' '..='~')) {
+            return Err(ConfigError::rule(format!(
+                "{path}: the key in line {line} is not printable ASCII; the encoding may be the \
+                 cause, so save the file as plain text in UTF-8"
+            )));
+        }
+    }
+    Ok(settings)
+}
 
 /// Parses the text of a properties file. This never fails: a line without a separator is a key with
 /// an empty value, as in Java, and an incomplete `\u` escape is taken literally.

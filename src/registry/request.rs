@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use crate::api::{ROUTES, Route, RouteKind};
 use crate::subject::context_named;
 use crate::{ApiError, Code};
-use ottla_base::common::quoted;
+use ottla_base::common::{decode_text, quoted};
 
 pub struct RegistryRequest {
     /// The path and the query, as they were sent.
@@ -137,17 +137,13 @@ impl RegistryRequest {
     }
 
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
-        let body = self.body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&self.body).trim_ascii();
         let refusal = |reason: &str| {
             Code::BadRequest.with(format!("The request's body is not valid: {reason}"))
         };
-        match body {
-            [] => Err(Code::Unprocessable.with("The request needs a JSON object as its body")),
-            [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, ..] | [_, 0, ..] => {
-                Err(refusal("it is UTF-16; save it as UTF-8"))
-            }
-            [b'{', ..] => {
-                let text = str::from_utf8(body).map_err(|_| refusal("it is not UTF-8"))?;
+        let body = decode_text(&self.body).map_err(|error| refusal(&error.to_string()))?;
+        match body.trim_ascii() {
+            "" => Err(Code::Unprocessable.with("The request needs a JSON object as its body")),
+            text if text.starts_with('{') => {
                 serde_json::from_str(text).map_err(|error| refusal(&error.to_string()))
             }
             _ => Err(refusal("it must be a JSON object")),

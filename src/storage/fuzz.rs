@@ -75,8 +75,8 @@ pub fn small_files(data: &[u8]) {
         assert_eq!(decoded.map(|decoded| decoded.encode()), Some(marker.encode()));
     }
     let text = String::from_utf8_lossy(data);
-    if let Ok(meta) = MetaProperties::decode(&text) {
-        assert!(MetaProperties::decode(&meta.encode()).is_ok());
+    if let Ok(meta) = MetaProperties::decode(data) {
+        assert!(MetaProperties::decode(meta.encode().as_bytes()).is_ok());
     }
     let _ = decode_partition_metadata(&text);
     let _ = LogState::decode(&text);

@@ -129,9 +129,8 @@ impl Process {
         let files = descriptors.filter_map(|descriptor| descriptor.path().read_link().ok());
         files.filter(|file| file.ends_with(LOCK_FILE)).find_map(|lock| {
             let path = Path::new("root").join(lock.strip_prefix("/").ok()?);
-            let meta =
-                MetaProperties::decode(&self.read_text(path.with_file_name(META_PROPERTIES)));
-            Some(meta.ok()?.node_id.0)
+            let bytes = fs::read(self.0.join(path).with_file_name(META_PROPERTIES)).ok()?;
+            Some(MetaProperties::decode(&bytes).ok()?.node_id.0)
         })
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! - `address`: `host:port` as text.
 //! - `backoff`: growing pauses between retries.
+//! - `encoding`: the bytes of a user's file as text.
 //! - `failure`: an error that ends the program.
 //! - `handover`: one value for a thread that blocks.
 //! - `ids`: newtypes for ids and epochs, and Kafka's UUID format.
@@ -21,6 +22,7 @@
 
 mod address;
 mod backoff;
+mod encoding;
 mod failure;
 mod handover;
 mod ids;
@@ -40,6 +42,7 @@ mod verification_guard;
 
 pub use address::{HostAndPort, format_address};
 pub use backoff::RetryBackoff;
+pub use encoding::{EncodingError, TextDecoder, decode_properties, decode_text};
 pub use failure::Failure;
 pub use handover::handover;
 pub use ids::{

@@ -161,7 +161,8 @@ const RESTRICTIONS: &[Restriction] = &[
         scope: Scope::Security,
         is_met: str::is_empty,
         reason: "the file that it names cannot be read, or is named by another such file",
-        advice: "name a readable file of this machine in the variable itself",
+        advice: "name a readable file of this machine in the variable itself, and check that its \
+                 encoding is UTF-8",
     },
 ];
 

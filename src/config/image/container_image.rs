@@ -18,7 +18,7 @@ use crate::startup::sources::StartupSources;
 use crate::startup::variables::{BITNAMI_PREFIX, derive_listeners, strip_quotes};
 use crate::static_config::{ConfigOrigin, StaticConfig};
 use crate::validation::security_rules::STANDARD_AUTHORIZER;
-use ottla_base::common::{HostAndPort, Secret, format_address};
+use ottla_base::common::{HostAndPort, Secret, decode_text, format_address};
 use ottla_base::env::{Files, container};
 
 /// The volume that Ottla's image declares, followed by the other images' default data directories.
@@ -151,7 +151,8 @@ pub(super) fn read_secret(
 ) -> Result<Secret, ConfigError> {
     let bytes =
         files.read_bounded(path.as_ref(), StartupSources::FILE_BYTES_MAX).map_err(to_error)?;
-    Ok(Secret::new(crate::encoding::decode(path, &bytes)?.trim_end_matches(['\r', '\n'])))
+    let text = decode_text(&bytes).map_err(|error| ConfigError::encoding(path, error))?;
+    Ok(Secret::new(text.trim_end_matches('\n')))
 }
 
 /// Whether to listen on 9092 regardless of the advertised port. Bitnami's image does, so its users

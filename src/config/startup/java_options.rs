@@ -4,8 +4,8 @@
 use super::sources::StartupSources;
 use super::variables::strip_quotes;
 use crate::static_config::{ConfigOrigin, StaticConfig};
-use crate::{ConfigMap, encoding, properties};
-use ottla_base::common::IntoBTree;
+use crate::{ConfigMap, properties};
+use ottla_base::common::{IntoBTree, decode_text};
 
 /// The variables whose words reach Kafka's JVM as options. A later one overrides an earlier one.
 pub(crate) const VARIABLES: [&str; 11] = [
@@ -45,7 +45,8 @@ pub(super) fn apply(statics: &mut StaticConfig, sources: &StartupSources) {
         let Some(text) = sources.variable(name) else { continue };
         let origin = ConfigOrigin::Variable(name.to_owned());
         for word in split_words(strip_outer_quotes(text)) {
-            let content = options_file(&word).and_then(|path| read_text(path, sources));
+            let content =
+                options_file(&word).and_then(|path| decode_text(&read_file(path, sources)?).ok());
             let words = content.map_or_else(|| vec![word], |text| split_options_file(&text));
             words.iter().for_each(|word| add_option(statics, word, &origin));
         }
@@ -72,9 +73,10 @@ fn add_security_file(statics: &mut StaticConfig, sources: &StartupSources) {
     let path = location.trim_start_matches('=');
     let path =
         path.strip_prefix("file://").or(path.strip_prefix("file:")).unwrap_or(path).to_owned();
-    let Some(text) = read_text(&path, sources) else { return };
+    let Some(bytes) = read_file(&path, sources) else { return };
+    let Ok(settings) = properties::read(&path, &bytes) else { return };
     statics.remove_java_property(SECURITY_FILE);
-    for (line, name, value) in properties::parse(&text) {
+    for (line, name, value) in settings {
         let origin = ConfigOrigin::File { path: path.clone(), line };
         if name == "include" {
             statics.set_java_property(&format!("{UNREAD_FILE_MARK}{value}"), &value, origin);
@@ -85,9 +87,8 @@ fn add_security_file(statics: &mut StaticConfig, sources: &StartupSources) {
     }
 }
 
-fn read_text(path: &str, sources: &StartupSources) -> Option<String> {
-    let bytes = sources.files.read_regular(path.as_ref(), StartupSources::FILE_BYTES_MAX).ok()?;
-    encoding::decode(path, &bytes).ok()
+fn read_file(path: &str, sources: &StartupSources) -> Option<Vec<u8>> {
+    sources.files.read_regular(path.as_ref(), StartupSources::FILE_BYTES_MAX).ok()
 }
 
 fn split_options_file(text: &str) -> Vec<String> {

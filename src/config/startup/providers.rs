@@ -12,8 +12,9 @@ use crate::error::ConfigError;
 use crate::keys::known::PROVIDERS_KEY;
 use crate::keys::table::RawConfig;
 use crate::lookup::is_visible;
+use crate::properties;
 use crate::static_config::{ConfigOrigin, StaticConfig};
-use crate::{encoding, properties};
+use ottla_base::common::decode_text;
 
 const PROVIDER_PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 
@@ -141,7 +142,7 @@ impl ConfigProvider {
                             "Could not read properties from file {path}: {error}"
                         ))
                     })?;
-                let settings = properties::parse(&encoding::decode(path, &bytes)?);
+                let settings = properties::read(path, &bytes)?;
                 Ok(settings
                     .into_iter()
                     .rfind(|(_, name, _)| name == key)
@@ -153,7 +154,9 @@ impl ConfigProvider {
                 let Some(file) = dir.map(|dir| dir.join(key)) else { return Ok(None) };
                 let file_name = file.display().to_string();
                 match sources.files.read_bounded(&file, StartupSources::FILE_BYTES_MAX) {
-                    Ok(bytes) => encoding::decode(&file_name, &bytes).map(Some),
+                    Ok(bytes) => decode_text(&bytes)
+                        .map(Some)
+                        .map_err(|error| ConfigError::encoding(&file_name, error)),
                     Err(error)
                         if [NotFound, NotADirectory, IsADirectory].contains(&error.kind()) =>
                     {

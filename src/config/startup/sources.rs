@@ -6,9 +6,9 @@ use std::ffi::OsString;
 use super::{java_options, variables};
 use crate::error::ConfigError;
 use crate::keys::broker::NodeKeys;
+use crate::properties;
 use crate::static_config::{ConfigOrigin, StaticConfig};
 use crate::validation::listeners::is_controller;
-use crate::{encoding, properties};
 use ottla_base::env::{Files, SimFiles};
 
 /// The inputs of a node's static configuration.
@@ -97,9 +97,8 @@ impl StartupSources {
     pub(super) fn merge(&self) -> Result<StaticConfig, ConfigError> {
         let mut statics = StaticConfig::default();
         if let Some((path, bytes)) = &self.file {
-            for (line, key, value) in properties::parse(&encoding::decode(path, bytes)?) {
-                // Text copied from a web page can have no-break spaces around its keys.
-                statics.set(key.trim(), value, ConfigOrigin::File { path: path.clone(), line });
+            for (line, key, value) in properties::read(path, bytes)? {
+                statics.set(key, value, ConfigOrigin::File { path: path.clone(), line });
             }
         }
         let is_image = self.is_image();

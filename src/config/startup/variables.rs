@@ -35,9 +35,9 @@ const NEVER_EMPTY_KEYS: &[&str] =
 /// The key that an environment variable sets. The prefix `KAFKA_` or `KAFKA_CFG_` is removed and
 /// the rest is lowercased; `___` becomes `-`, `__` becomes `_`, and `_` becomes `.`.
 pub(crate) fn key_for_variable(name: &str) -> Option<String> {
-    // Compose's `- NAME = value` leaves a blank, and a file may begin with a byte order mark. Other
+    // Compose's `- NAME = value` leaves a blank, and an editor may leave what is invisible. Other
     // keys stay without effect then, because they could move a node away from its data.
-    let trimmed = name.trim_start_matches('\u{feff}').trim();
+    let trimmed = name.trim_matches(|it: char| !it.is_ascii_graphic());
     if trimmed != name
         && let Some(key) = key_for_variable(trimmed).filter(|key| narrows_access(key))
     {

@@ -33,14 +33,13 @@ fn a_file_means_the_same_in_every_encoding_and_with_every_line_end() {
     for line_ending in ["\n", "\r\n", "\r"] {
         let text = lines.join(line_ending);
         let with_bom = format!("\u{feff}{text}{line_ending}");
-        let mut contents = vec![text.chars().map(|c| c as u8).collect::<Vec<_>>()];
-        for text in [format!("\u{feff}# first part{line_ending}{with_bom}"), with_bom, text] {
-            contents.extend([
-                encode_utf16(&text, u16::to_le_bytes),
-                encode_utf16(&text, u16::to_be_bytes),
-            ]);
-            contents.push(text.into());
-        }
+        let contents = [
+            text.chars().map(|c| c as u8).collect(),
+            encode_utf16(&with_bom, u16::to_le_bytes),
+            encode_utf16(&with_bom, u16::to_be_bytes),
+            with_bom.into(),
+            text.into(),
+        ];
         for content in contents {
             let (config, warnings) = load(&raw_file(&*content)).unwrap();
             assert_eq!(warnings, ConfigWarnings::default(), "{content:?}");
@@ -51,25 +50,27 @@ fn a_file_means_the_same_in_every_encoding_and_with_every_line_end() {
 }
 
 #[test]
-fn one_byte_of_latin1_does_not_change_the_utf8_beside_it() {
-    let (config, _) = load(&raw_file([b"# \xe4\n", "log.dirs=/müll".as_bytes()].concat())).unwrap();
-    assert_eq!(config.log.directories(), ["/müll"]);
-}
-
-#[test]
-fn mixed_or_unsupported_encodings_are_rejected() {
-    let wide = encode_utf16("\u{feff}node.id=7\n", u16::to_le_bytes);
+fn a_file_that_would_lose_settings_to_its_encoding_is_refused() {
+    let (first, second) = ("node.id=7\n", "ssl.client.auth=required\r\n");
+    let wide = |text: &str| encode_utf16(&format!("\u{feff}{text}"), u16::to_le_bytes);
     let table = [
-        ([b"log.dirs=/a\n", &wide[2..]].concat(), "only a part of it is in UTF-16"),
-        ([&wide[..], b"log.dirs=/a\n"].concat(), "continues in another encoding"),
-        (wide[..7].to_vec(), "truncated"),
-        (b"\xff\xfe\0\0n\0\0\0".to_vec(), "UTF-32"),
-        (b"{\\rtf1\\ansi node.id=7}".to_vec(), "Rich Text"),
-        (b"PK\x03\x04\0\0".to_vec(), "not text"),
+        (encode_utf16(second, u16::to_le_bytes), 1),
+        (encode_utf16(second, u16::to_be_bytes), 1),
+        ([first.into(), wide(second)].concat(), 2),
+        ([wide(first), second.into()].concat(), 2),
+        ([wide(first), second.into(), wide(first)].concat(), 2),
+        ([wide(first), second[1..].into()].concat(), 2),
+        (format!("{first}\u{200b}{second}").into(), 2),
+        ([b"# \xe4\n", "\u{a0}".as_bytes(), second.as_bytes()].concat(), 2),
+        (b"\xff\xfe\0\0n\0\0\0".to_vec(), 1),
+        (b"{\\rtf1\\ansi\n\\f0 node.id=7}".to_vec(), 1),
+        (b"PK\x03\x04\0\0".to_vec(), 1),
     ];
-    for (content, reason) in table {
+    for (content, line) in table {
         let message = load_error(&raw_file(content));
-        assert!(message.contains(reason), "{message}");
+        for part in ["server.properties: ", &format!("line {line} "), "encoding may be the cause"] {
+            assert!(message.contains(part), "{message}");
+        }
     }
 }
 

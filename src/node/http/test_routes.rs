@@ -18,7 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::nodes::{error_response, json_response};
 use crate::test_control::{SeedOptions, SeedResult, TestControl, TestError};
-use ottla_base::common::quoted;
+use ottla_base::common::{decode_text, quoted};
 use ottla_base::env::Tasks;
 
 /// Far above any rule or list of topics.
@@ -141,12 +141,13 @@ async fn seed_lines(control: Arc<TestControl>, request: Request) -> Result<SeedR
 async fn read_json<P: DeserializeOwned>(body: Body) -> Result<P, TestError> {
     let bytes = axum::body::to_bytes(body, JSON_BYTES_MAX).await;
     let bytes = bytes.map_err(|error| TestError::Invalid(format!("the body: {error}")))?;
-    let text = match bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).trim_ascii() {
-        [] => b"{}",
-        text @ [b'{', ..] => text,
+    let body = decode_text(&bytes).map_err(|it| TestError::Invalid(format!("the body: {it}")))?;
+    let text = match body.trim_ascii() {
+        "" => "{}",
+        text if text.starts_with('{') => text,
         _ => return Err(TestError::Invalid("the body must be a JSON object".to_owned())),
     };
-    serde_json::from_slice(text).map_err(|error| {
+    serde_json::from_str(text).map_err(|error| {
         TestError::Invalid(match field_of(&error, text) {
             Some(field) => format!("`{field}`: {error}"),
             None => error.to_string(),
@@ -155,13 +156,13 @@ async fn read_json<P: DeserializeOwned>(body: Body) -> Result<P, TestError> {
 }
 
 /// The field with a wrong value. serde gives only a position, in a text that a kit's user never sees.
-fn field_of<'a>(error: &serde_json::Error, text: &'a [u8]) -> Option<&'a str> {
+fn field_of<'a>(error: &serde_json::Error, text: &'a str) -> Option<&'a str> {
     if !error.is_data() || !error.to_string().starts_with("invalid ") {
         return None;
     }
-    let lines = text.split_inclusive(|byte| *byte == b'\n').take(error.line().checked_sub(1)?);
-    let end = lines.map(<[u8]>::len).sum::<usize>() + error.column();
-    let mut parts = str::from_utf8(text.get(..end)?).ok()?.rsplit('"');
+    let lines = text.split_inclusive('\n').take(error.line().checked_sub(1)?);
+    let end = lines.map(str::len).sum::<usize>() + error.column();
+    let mut parts = text.get(..end)?.rsplit('"');
     parts.find(|part| part.trim_start().starts_with(':'))?;
     parts.next()
 }

@@ -32,8 +32,12 @@ fn control(node: &Node) -> &TestControl {
     node.test_control().unwrap()
 }
 
-async fn seed_text(node: &Node, text: &str, chunk_bytes: usize) -> Result<u64, TestError> {
-    let chunks = text.as_bytes().chunks(chunk_bytes).map(Bytes::copy_from_slice);
+async fn seed_text(
+    node: &Node,
+    text: impl AsRef<[u8]>,
+    chunk_bytes: usize,
+) -> Result<u64, TestError> {
+    let chunks = text.as_ref().chunks(chunk_bytes).map(Bytes::copy_from_slice);
     let chunks = stream::iter(chunks.map(Ok::<_, io::Error>));
     control(node).seed_lines(chunks, Default::default()).await.map(|result| result.count)
 }
@@ -83,6 +87,27 @@ async fn records_arrive_whole_and_in_order_however_the_text_is_chunked() {
         );
         assert!(first.timestamp == 5 && last.timestamp >= NOW_MS);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn utf16_needs_its_mark_and_an_error_names_the_encoding() {
+    let node = start("t:1").await;
+    let line = "{\"topic\":\"t\",\"value\":\"é\"}\r\n";
+    let utf16 = |text: &str| Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+    let marked = utf16(&format!("\u{feff}{line}"));
+    // These lines are more than the reader gets at a time.
+    let many = line.repeat(10_000);
+    for (bytes, start) in [
+        (utf16(line), "line 1 "),
+        ([many.as_bytes(), b"\n\"\xe9\"\n"].concat(), "line 10002 "),
+        (marked[..marked.len() - 1].to_vec(), "line 1 "),
+        ([&marked[..], b"{}"].concat(), "line 2: "),
+    ] {
+        let error = seed_text(&node, bytes, 1000).await.unwrap_err().to_string();
+        assert!(error.starts_with(start) && error.contains("encoding"), "{error}");
+    }
+    assert_eq!(seed_text(&node, marked, 3).await.unwrap(), 1);
+    assert_eq!(summary(&node, "t", 0), "-=é");
 }
 
 #[tokio::test(start_paused = true)]

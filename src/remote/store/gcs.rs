@@ -9,6 +9,7 @@ use super::answer::Answer;
 use super::cloud::{CloudStore, TagKind};
 use super::errors::{BucketAddress, Service};
 use super::settings::{Location, Settings, no_retries, parse_endpoint, trimmed};
+use ottla_base::common::decode_text;
 use ottla_config::StoreCredentials;
 
 pub(super) const SERVICE: Service =
@@ -49,8 +50,9 @@ fn builder_with_credentials(settings: &Settings) -> Result<GoogleCloudStorageBui
             let bytes = bytes.map_err(|error| {
                 format!("cannot read the file that {KEY_NAMES} names: {}", error.kind())
             })?;
-            let text = String::from_utf8_lossy(&bytes);
-            Ok(builder.with_service_account_key(text.trim_start_matches('\u{feff}')))
+            let text = decode_text(&bytes)
+                .map_err(|error| format!("the file that {KEY_NAMES} names: {error}"))?;
+            Ok(builder.with_service_account_key(text))
         }
         None if keys.gcs_credentials == StoreCredentials::Platform => Ok(builder),
         None => Err(format!(

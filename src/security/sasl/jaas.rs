@@ -68,7 +68,8 @@ pub(super) fn parse_file(text: &str, lookup: PropertyLookup<'_>) -> Result<Login
     let mut sections = LoginFile::new();
     while parser.token != Token::End {
         let duplicate = parser.error("a section of this name came before");
-        let name = parser.text("expected the name of a section, such as KafkaServer")?;
+        let name = parser
+            .text("expected the name of a section, such as KafkaServer, in plain text in UTF-8")?;
         parser.expect(&Token::Symbol('{'), "expected `{` after the name of the section")?;
         let mut modules = Vec::new();
         while !parser.accept(&Token::Symbol('}'))? {
@@ -102,7 +103,7 @@ struct Parser<'a> {
 
 impl<'a> Parser<'a> {
     fn new(text: &'a str, lookup: Option<PropertyLookup<'a>>) -> Result<Self, JaasError> {
-        let characters = text.trim_start_matches('\u{feff}').chars().peekable();
+        let characters = text.chars().peekable();
         let start = Position { line: 1, column: 1 };
         let mut parser =
             Self { characters, cursor: start, token: Token::End, position: start, lookup };
@@ -311,7 +312,7 @@ mod tests {
 
     #[test]
     fn a_login_file_has_sections_and_expands_properties() {
-        let text = "\u{feff}// users\r\nKafkaServer {\r\n A required k=\"${pw}${/}${{x}}${y\";\r\n \
+        let text = "// users\r\nKafkaServer {\r\n A required k=\"${pw}${/}${{x}}${y\";\r\n \
                     B optional;\r\n};\r\n/* none */ app.KafkaServer {};";
         let sections = parse_file(text, &lookup).unwrap();
         assert_eq!(sections["KafkaServer"][0].option("k"), Some("s3/${{x}}${y"));

@@ -6,9 +6,9 @@ use std::path::Path;
 use super::jaas::{LoginModule, parse_file};
 use super::scram::TOKEN_AUTH;
 use super::{Mechanism, SaslConfigError};
-use ottla_base::common::Secret;
+use ottla_base::common::{Secret, decode_text};
 use ottla_base::env::Files;
-use ottla_config::{BrokerConfig, SaslKeys, decode_text};
+use ottla_config::{BrokerConfig, SaslKeys};
 
 const FILE_PROPERTY: &str = "java.security.auth.login.config";
 const SERVER_SECTION: &str = "KafkaServer";
@@ -68,7 +68,7 @@ impl LoginModules {
             |reason: &dyn Display| SaslConfigError::new(format!("login file {path}"), reason);
         let bytes = files.read_bounded(Path::new(path), FILE_BYTES_MAX).map_err(|it| error(&it))?;
         let bytes = zeroize::Zeroizing::new(bytes);
-        let text = Secret::new(decode_text(path, &bytes).map_err(|it| error(&it))?);
+        let text = Secret::new(decode_text(&bytes).map_err(|it| error(&it))?);
         let lookup = |name: &str| config.java_property(name).map(Secret::new);
         let mut sections = parse_file(text.expose(), &lookup).map_err(|it| error(&it))?;
 

@@ -19,7 +19,9 @@ impl TlsError {
 /// Why the content of a store is of no use. The caller adds the setting and the file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
-    #[error("it is neither JKS, PKCS12 nor PEM")]
+    #[error(
+        "it is neither JKS, PKCS12 nor PEM; if it is PEM, its encoding may be the cause, so save it as UTF-8"
+    )]
     UnknownFormat,
     #[error("the file is cut off or damaged")]
     Damaged,

@@ -493,9 +493,8 @@ pub(crate) fn check_owner(
     bytes: &[u8],
     owner: &LogDirOwner,
 ) -> Result<MetaProperties, LogDirError> {
-    let text = String::from_utf8_lossy(bytes);
     let path = dir.join(META_PROPERTIES);
-    let meta = MetaProperties::decode(&text).map_err(|error| malformed_file_error(&path, error))?;
+    let meta = MetaProperties::decode(bytes).map_err(|error| malformed_file_error(&path, error))?;
     let dir = dir.to_owned();
     if let Some(expected) =
         owner.cluster_id.as_ref().filter(|expected| **expected != meta.cluster_id)

@@ -6,7 +6,7 @@
 use uuid::Uuid;
 
 use super::checkpoint::{MalformedFileError, malformed};
-use ottla_base::common::{BrokerId, format_uuid, parse_uuid};
+use ottla_base::common::{BrokerId, decode_properties, format_uuid, parse_uuid};
 
 /// The content of the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,17 +31,18 @@ impl MetaProperties {
     ///
     /// # Errors
     /// [`MalformedFileError`] for a missing key, an invalid value or a checksum mismatch.
-    pub fn decode(text: &str) -> Result<Self, MalformedFileError> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, MalformedFileError> {
+        let text = decode_properties(bytes).map_err(|error| {
+            malformed(error.line, "it is not plain text; damage or the encoding may be the cause")
+        })?;
         let mut version = None;
         let mut cluster_id = None;
         let mut node_id = None;
         let mut directory_id = None;
-        // Some editors prepend a byte order mark.
-        let text = text.trim_start_matches('\u{feff}');
         for (index, line) in text.lines().enumerate() {
             let line = line.trim_start();
             if let Some(crc) = line.strip_prefix(CRC_PREFIX)
-                && u32::from_str_radix(crc, 16) != Ok(crc_of_rows(text))
+                && u32::from_str_radix(crc, 16) != Ok(crc_of_rows(&text))
             {
                 let reason = "the checksum on this line does not match; if the file was \
                             edited on purpose, remove the line";
@@ -128,21 +129,21 @@ mod tests {
             "#crc32c=14d7568d\ncluster.id=MkU3OEVBNTcwNTJENDM2Qk\ndirectory.id=AAAAAAAAAAAAAAAAAAAABw\n\
              node.id=1\nversion=1\n"
         );
-        assert_eq!(MetaProperties::decode(&text), Ok(sample()));
+        assert_eq!(MetaProperties::decode(text.as_bytes()), Ok(sample()));
         let odd = MetaProperties { cluster_id: "a=b:c\\d#".to_owned(), ..sample() };
-        assert_eq!(MetaProperties::decode(&odd.encode()), Ok(odd));
+        assert_eq!(MetaProperties::decode(odd.encode().as_bytes()), Ok(odd));
     }
 
     #[test]
     fn a_byte_order_mark_and_crlf_are_accepted() {
         let saved = format!("\u{feff}{}", sample().encode().replace('\n', "\r\n"));
-        assert_eq!(MetaProperties::decode(&saved), Ok(sample()));
+        assert_eq!(MetaProperties::decode(saved.as_bytes()), Ok(sample()));
     }
 
     #[test]
     fn files_of_older_kafka_are_read() {
         let text = "#\n#Mon Jan 01 00:00:00 UTC 2024\nbroker.id=3\nversion=0\ncluster.id=x\n";
-        let read = MetaProperties::decode(text).expect("version 0");
+        let read = MetaProperties::decode(text.as_bytes()).expect("version 0");
         assert_eq!((read.node_id, read.directory_id), (BrokerId(3), None));
     }
 
@@ -158,7 +159,11 @@ mod tests {
             ("version=1\nnonsense\n",              2),
         ];
         for (text, line) in table {
-            assert_eq!(MetaProperties::decode(text).expect_err(text).line, line, "{text}");
+            assert_eq!(
+                MetaProperties::decode(text.as_bytes()).expect_err(text).line,
+                line,
+                "{text}"
+            );
         }
     }
 }

@@ -8,7 +8,8 @@ use std::time::Duration;
 use super::ClientError;
 use crate::input::{Notes, nearest, suggestion};
 use crate::output::warn;
-use ottla_base::common::{CompactSort, hide_after_name};
+use ottla_base::common::{CompactSort, decode_text, hide_after_name};
+use ottla_config::{PropertyLine, read_properties};
 
 /// Keeps a wrong path from exhausting memory. Real config files and key stores are far smaller.
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -27,24 +28,22 @@ pub struct ClientProperties {
 impl ClientProperties {
     pub fn from_file(path: impl AsRef<Path>) -> Result<Self, ClientError> {
         let name = path.as_ref().to_string_lossy();
-        let text = ottla_config::decode_text(&name, &read_file(path.as_ref())?)
+        let lines = read_properties(&name, &read_file(path.as_ref())?)
             .map_err(|error| ClientError::Config(error.to_string()))?;
-        let properties = Notes::report(&name, |notes| Self::parse(&text, notes));
+        let properties = Notes::report(&name, |notes| Self::from_lines(lines, notes));
         Ok(Self { path: name.into_owned(), ..properties })
     }
 
-    fn parse(text: &str, notes: &mut Notes) -> Self {
+    fn from_lines(lines: Vec<PropertyLine>, notes: &mut Notes) -> Self {
         let mut properties = Self::default();
-        for (number, key, value) in ottla_config::parse_properties(text) {
-            // Text copied from a web page can have no-break spaces around its keys.
-            let key = key.trim();
-            let earlier = properties.line_numbers.insert(key.to_owned(), number);
-            if let Some(earlier) = earlier.filter(|_| properties.verbatim(key) != Some(&value)) {
-                let name = if is_safe_to_show(key, &value) { key } else { "it" };
+        for (number, key, value) in lines {
+            let earlier = properties.line_numbers.insert(key.clone(), number);
+            if let Some(earlier) = earlier.filter(|_| properties.verbatim(&key) != Some(&value)) {
+                let name = if is_safe_to_show(&key, &value) { &key } else { "it" };
                 let remark = format!("ignored, as line {number} sets {name} again.");
                 notes.add_at(format!("line {earlier}"), remark);
             }
-            properties.values.insert(key.to_owned(), value);
+            properties.values.insert(key, value);
         }
         properties
     }
@@ -197,6 +196,11 @@ pub fn read_file(path: &Path) -> Result<Vec<u8>, ClientError> {
     read_file_up_to(path, FILE_BYTES_MAX)
 }
 
+pub fn read_text_file(path: &Path) -> Result<String, ClientError> {
+    decode_text(&read_file(path)?)
+        .map_err(|error| ClientError::Config(format!("{}: {error}", path.display())))
+}
+
 pub fn read_file_up_to(path: &Path, bytes_max: u64) -> Result<Vec<u8>, ClientError> {
     let mut bytes = Vec::new();
     let name = path.display();
@@ -219,7 +223,8 @@ mod tests {
 
     fn notes(text: &str) -> Vec<String> {
         let mut notes = Notes::default();
-        let properties = ClientProperties::parse(text, &mut notes);
+        let lines = read_properties("", text.as_bytes()).unwrap();
+        let properties = ClientProperties::from_lines(lines, &mut notes);
         properties.note_unknown_keys("client", &["acks", "ssl.keystore.key"], &mut notes);
         notes.lines()
     }

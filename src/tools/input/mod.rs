@@ -14,6 +14,7 @@ use crate::admin::Topics;
 use crate::client::properties::read_file_up_to;
 use crate::output::warn;
 use crate::{Exception, java};
+use ottla_base::common::decode_text;
 
 /// A remark that fits more places than this only counts the rest.
 const PLACES_MAX: usize = 20;
@@ -54,14 +55,14 @@ impl Notes {
     }
 }
 
-/// Reads a text file in any encoding that is accepted for properties files.
+/// Reads a text file that may be as large as a plan.
 pub fn read_text(path: &str) -> Result<String, Exception> {
     let read_error = |cause: String| {
         Exception::new("java.io.IOException", format!("Unable to read file {cause}"))
     };
     let bytes = read_file_up_to(Path::new(path), PLAN_BYTES_MAX)
         .map_err(|error| read_error(error.to_string()))?;
-    ottla_config::decode_text(path, &bytes).map_err(|error| read_error(error.to_string()))
+    decode_text(&bytes).map_err(|error| read_error(format!("{path}: {error}")))
 }
 
 /// The one of `known` that `name` may be a misspelling of.

@@ -97,7 +97,7 @@ pub fn read_meta_properties(files: &Files, dir: &Path) -> io::Result<Option<Meta
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         bytes => bytes?,
     };
-    MetaProperties::decode(&String::from_utf8_lossy(&bytes)).map(Some).map_err(io::Error::other)
+    MetaProperties::decode(&bytes).map(Some).map_err(io::Error::other)
 }
 
 impl fmt::Display for Directory {

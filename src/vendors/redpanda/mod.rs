@@ -17,7 +17,7 @@ use std::path::Path;
 
 pub use ports::RedpandaPorts;
 
-use ottla_base::common::Failure;
+use ottla_base::common::{Failure, decode_text};
 use ottla_config::{BrokerConfig, EndPoint, SecurityProtocol, StartupSources};
 use settings::Settings;
 
@@ -86,5 +86,5 @@ fn refusal(name: &str, reason: impl std::fmt::Display) -> Failure {
 fn read_text(path: &str, sources: &StartupSources) -> Result<String, Failure> {
     let bytes = sources.files.read_bounded(path.as_ref(), StartupSources::FILE_BYTES_MAX);
     let failure = |error| Failure::runtime(format!("cannot read the file: {error}")).at(path);
-    Ok(ottla_config::decode_text(path, &bytes.map_err(failure)?)?)
+    decode_text(&bytes.map_err(failure)?).map_err(|error| Failure::usage(error).at(path))
 }

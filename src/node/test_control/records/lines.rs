@@ -3,7 +3,6 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::io::BufRead;
 use std::str::FromStr;
 
 use base64::Engine as _;
@@ -14,7 +13,7 @@ use serde::de::IgnoredAny;
 use super::schemas::TextForm;
 use super::staging::{StagedRecords, Staging};
 use super::{Header, Record, TestError, locate};
-use ottla_base::common::{quoted, truncate_chars};
+use ottla_base::common::{EncodingError, quoted, truncate_chars};
 
 /// Room for the base64 of the largest request that Kafka takes by default.
 pub const LINE_BYTES_MAX: usize = 160 << 20;
@@ -41,7 +40,7 @@ type Line = (Record, [TextForm; 2]);
 /// Passes the record of each line to a [`Staging`].
 pub struct LineReader {
     pub staging: Staging,
-    line_number: u64,
+    line_number: usize,
 }
 
 impl LineReader {
@@ -50,7 +49,7 @@ impl LineReader {
     }
 
     /// Reads whole lines. Only the last of all may lack its end.
-    pub fn read(&mut self, text: &[u8]) -> Result<(), TestError> {
+    pub fn read(&mut self, text: &str) -> Result<(), TestError> {
         for line in split_lines(text) {
             self.line_number += 1;
             let record = parse_line(line).map_err(TestError::Invalid);
@@ -60,44 +59,46 @@ impl LineReader {
         Ok(())
     }
 
+    /// For an error in the text that follows the lines read so far.
+    pub fn encoding_error(&self, error: EncodingError) -> TestError {
+        let error = EncodingError { line: self.line_number + error.line };
+        TestError::Invalid(format!("{error}, and binary data as `value_base64`"))
+    }
+
     pub fn finish(self) -> Result<StagedRecords, TestError> {
         self.staging.finish()
     }
 }
 
 /// The topics of the lines before the first bad one.
-pub fn topics_of(text: &[u8]) -> BTreeSet<String> {
+pub fn topics_of(text: &str) -> BTreeSet<String> {
     let records = split_lines(text).map_while(|line| parse_line(line).ok()).flatten();
     records.map(|(record, _)| record.topic).collect()
 }
 
 /// A line ends with LF, with CRs and LF, or with CR alone.
-fn split_lines(mut text: &[u8]) -> impl Iterator<Item = &[u8]> {
-    // `skip_until` and `contains` search many bytes at a time, which `split` does not.
-    let lines = std::iter::from_fn(move || {
-        let start = text;
-        text.skip_until(b'\n').ok().filter(|length| *length > 0).map(|length| &start[..length])
-    });
-    lines.flat_map(|line| {
+fn split_lines(text: &str) -> impl Iterator<Item = &str> {
+    text.split_inclusive('\n').flat_map(|line| {
         // Of a line that is too long, only the start is here.
         let may_split = line.len() <= LINE_BYTES_MAX;
         let line = if may_split { line.trim_ascii_end() } else { line };
-        let count_max = if may_split && line.contains(&b'\r') { usize::MAX } else { 1 };
-        line.splitn(count_max, |byte| *byte == b'\r')
+        line.splitn(if may_split { usize::MAX } else { 1 }, '\r')
     })
 }
 
 /// Returns `None` for a blank line.
-fn parse_line(line: &[u8]) -> Result<Option<Line>, String> {
-    let text = decode(line)?;
-    // Files that were joined have a BOM each, and DOS ends a file with Ctrl-Z.
-    let object =
-        text.trim_matches(|it: char| it.is_whitespace() || matches!(it, '\u{feff}' | '\x1a'));
+fn parse_line(text: &str) -> Result<Option<Line>, String> {
+    if text.len() > LINE_BYTES_MAX {
+        return Err(format!("it is longer than {} MiB; {FORM_HINT}", LINE_BYTES_MAX >> 20));
+    }
+    // DOS ends a file with Ctrl-Z.
+    let object = text.trim_matches(|it: char| it.is_whitespace() || it == '\x1a');
     if object.is_empty() {
         return Ok(None);
     }
     if !object.starts_with('{') {
-        return Err(format!("{} is no record; {FORM_HINT}", quoted(truncate_chars(object, 20))));
+        let start = quoted(truncate_chars(object, 20));
+        return Err(format!("{start} is no record; {FORM_HINT}, and all in one encoding"));
     }
     if let Err(error) = serde_json::from_str::<IgnoredAny>(object) {
         let message = error.to_string();
@@ -107,27 +108,6 @@ fn parse_line(line: &[u8]) -> Result<Option<Line>, String> {
         return Err(format!("invalid JSON at column {column}: {reason}; {FORM_HINT}"));
     }
     parse_record(object).map(Some)
-}
-
-fn decode(line: &[u8]) -> Result<&str, String> {
-    match line {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, ..] | [_, 0, 0, 0, ..] => {
-            Err("the text is UTF-32, or no text at all; save it as UTF-8".to_owned())
-        }
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, ..] | [_, 0, ..] => {
-            Err("the text is UTF-16; save it as UTF-8".to_owned())
-        }
-        [0x1f, 0x8b, ..] => Err("the text is compressed with gzip; unpack it".to_owned()),
-        _ if line.len() > LINE_BYTES_MAX => {
-            Err(format!("it is longer than {} MiB; {FORM_HINT}", LINE_BYTES_MAX >> 20))
-        }
-        _ => str::from_utf8(line).map_err(|error| {
-            let position = error.valid_up_to() + 1;
-            format!(
-                "byte {position} is not UTF-8; save the text so, and binary data as `value_base64`"
-            )
-        }),
-    }
 }
 
 fn parse_record(object: &str) -> Result<Line, String> {
@@ -296,7 +276,7 @@ fn parse_headers(
 mod tests {
     use super::*;
 
-    fn parse(text: impl AsRef<[u8]>) -> Result<Vec<Record>, String> {
+    fn parse(text: impl AsRef<str>) -> Result<Vec<Record>, String> {
         let lines = split_lines(text.as_ref()).filter_map(|line| parse_line(line).transpose());
         lines.map(|line| Ok(line?.0)).collect()
     }
@@ -345,14 +325,9 @@ mod tests {
 
     #[test]
     fn lines_are_read_as_people_save_them() {
-        for layout in [
-            "A\nB\n",
-            "A\nB",
-            "\u{feff}A\r\n\u{feff}B\r\n",
-            "\n A\t\n\r\n \nB\n\n\x1a",
-            "A\rB\r",
-            "A\r\r\nB",
-        ] {
+        for layout in
+            ["A\nB\n", "A\nB", "A\r\nB\r\n", "\n A\t\n\r\n \nB\n\n\x1a", "A\rB\r", "A\r\r\nB"]
+        {
             let text = layout.replace('A', r#"{"topic":"a","value":1}"#);
             let text = text.replace('B', r#"{"topic":"b","value":2}"#);
             assert_eq!(
@@ -361,34 +336,29 @@ mod tests {
                 "{layout:?}"
             );
         }
-        assert_eq!(split_lines(b"a\r\n\r\n\nb\rc").count(), 5);
+        assert_eq!(split_lines("a\r\n\r\n\nb\rc").count(), 5);
     }
 
     #[test]
     fn a_bad_line_is_refused_with_its_cause() {
         #[rustfmt::skip]
-        let table: [(&[u8], &str); 21] = [
-            (br#"{"topic":"t","vaule":1}"#,                  "unknown field \"vaule\"; there are topic, "),
-            (br#"{"topic":"t","key":null,"key":"k"}"#,       "`key` is given twice"),
-            (b"{}",                                          "`topic` is missing"),
-            (br#"{"topic":7}"#,                              "`topic` must be a string, not 7"),
-            (br#"{"topic":"t","partition":2147483648}"#,     "`partition` must be a whole number of 32 bits"),
-            (br#"{"topic":"t","timestamp":"2026-01-02"}"#,   "`timestamp`, in milliseconds since 1970, must be"),
-            (br#"{"topic":"t","key":"a","key_base64":""}"#,  "`key` and `key_base64` exclude each other"),
-            (br#"{"topic":"t","value_base64":"a b"}"#,       "`value_base64` is not base64"),
-            (br#"{"topic":"t","value":"\ud83d"}"#,           "`value` has half of a surrogate pair"),
-            (br#"{"topic":"t","headers":["a","b"]}"#,        "`headers` must look like"),
-            (br#"{"topic":"t","headers":[["a"],["b"]]}"#,    "`headers` must look like"),
-            (br#"{"topic":"t","headers":[[1,2]]}"#,          "a header's name must be a string"),
-            (r#" {"topic":"é",}"#.as_bytes(),                "invalid JSON at column 15: "),
-            (br#"{"topic":"t"}{"topic":"t"}"#,               "invalid JSON at column 14: trailing characters"),
-            (b"{\n  \"topic\": \"t\"\n}",                    "invalid JSON at column 1: EOF while parsing an object; each line"),
-            (br#"[{"topic":"t"}]"#,                          r#""[{\"topic\":\"t\"}]" is no record; each line"#),
-            (b"{\"topic\":\"\xe9\"}",                        "byte 11 is not UTF-8"),
-            (b"\xff\xfe{\0}\0\n\0",                          "the text is UTF-16"),
-            (b"\0{\0}\0\n",                                  "the text is UTF-16"),
-            (b"\xff\xfe\0\0{\0\0\0",                         "the text is UTF-32"),
-            (b"\x1f\x8b\x08\0",                              "the text is compressed with gzip"),
+        let table: [(&str, &str); 16] = [
+            (r#"{"topic":"t","vaule":1}"#,                  "unknown field \"vaule\"; there are topic, "),
+            (r#"{"topic":"t","key":null,"key":"k"}"#,       "`key` is given twice"),
+            ("{}",                                          "`topic` is missing"),
+            (r#"{"topic":7}"#,                              "`topic` must be a string, not 7"),
+            (r#"{"topic":"t","partition":2147483648}"#,     "`partition` must be a whole number of 32 bits"),
+            (r#"{"topic":"t","timestamp":"2026-01-02"}"#,   "`timestamp`, in milliseconds since 1970, must be"),
+            (r#"{"topic":"t","key":"a","key_base64":""}"#,  "`key` and `key_base64` exclude each other"),
+            (r#"{"topic":"t","value_base64":"a b"}"#,       "`value_base64` is not base64"),
+            (r#"{"topic":"t","value":"\ud83d"}"#,           "`value` has half of a surrogate pair"),
+            (r#"{"topic":"t","headers":["a","b"]}"#,        "`headers` must look like"),
+            (r#"{"topic":"t","headers":[["a"],["b"]]}"#,    "`headers` must look like"),
+            (r#"{"topic":"t","headers":[[1,2]]}"#,          "a header's name must be a string"),
+            (r#" {"topic":"é",}"#,                          "invalid JSON at column 15: "),
+            (r#"{"topic":"t"}{"topic":"t"}"#,               "invalid JSON at column 14: trailing characters"),
+            ("{\n  \"topic\": \"t\"\n}",                    "invalid JSON at column 1: EOF while parsing an object; each line"),
+            (r#"[{"topic":"t"}]"#,                          r#""[{\"topic\":\"t\"}]" is no record; each line"#),
         ];
         for (text, cause) in table {
             let error = parse(text).expect_err(cause);

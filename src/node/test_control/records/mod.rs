@@ -14,6 +14,7 @@ mod staging;
 use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::path::Path;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt, stream};
@@ -22,6 +23,7 @@ use serde::Serialize;
 use super::snapshot_store::has_file;
 use super::{TestControl, TestError, TestFuture};
 use lines::{LINE_BYTES_MAX, LineReader, topics_of};
+use ottla_base::common::TextDecoder;
 use ottla_base::env::Env;
 use schemas::TextForm;
 use staging::{StagedRecords, Staging};
@@ -205,12 +207,18 @@ impl TestControl {
     ) -> Result<StagedRecords, TestError> {
         let mut chunks = std::pin::pin!(chunks);
         let mut reader = LineReader::new(self.begin_staging(options).await?);
-        let (mut text, mut whole_bytes) = (Vec::new(), 0);
-        while let Some(chunk) = chunks.try_next().await.map_err(read_error)? {
-            if let Some(line_end) = chunk.iter().rposition(|byte| *byte == b'\n') {
-                whole_bytes = text.len() + line_end + 1;
+        let mut decoder = TextDecoder::default();
+        let (mut text, mut whole_bytes) = (String::new(), 0);
+        loop {
+            let Some(chunk) = chunks.try_next().await.map_err(read_error)? else {
+                decoder.finish(&mut text).map_err(|error| reader.encoding_error(error))?;
+                break;
+            };
+            let start = text.len();
+            decoder.decode(&chunk, &mut text).map_err(|error| reader.encoding_error(error))?;
+            if let Some(line_end) = text[start..].rfind('\n') {
+                whole_bytes = start + line_end + 1;
             }
-            text.extend_from_slice(&chunk);
             if text.len() - whole_bytes > LINE_BYTES_MAX {
                 // The reader refuses that line.
                 break;
@@ -228,9 +236,9 @@ impl TestControl {
     async fn read_lines(
         &self,
         mut reader: LineReader,
-        text: Vec<u8>,
+        text: String,
     ) -> Result<LineReader, TestError> {
-        let text = Bytes::from(text);
+        let text = Arc::new(text);
         if reader.staging.options.encode {
             let lines = text.clone();
             let topics = self.run_blocking(move |_| Ok(topics_of(&lines))).await?;

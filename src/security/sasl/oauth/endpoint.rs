@@ -16,9 +16,9 @@ use crate::sasl::SaslConfigError;
 use crate::sasl::jaas::LoginModule;
 use crate::sasl::login_modules::file_url_path;
 use crate::tls;
-use ottla_base::common::Secret;
+use ottla_base::common::{Secret, decode_text};
 use ottla_base::env::{Dialer, Env};
-use ottla_config::{BrokerConfig, SslKeys, decode_text};
+use ottla_config::{BrokerConfig, SslKeys};
 
 /// The Java property that lists the URLs which settings may name (CVE-2025-27817).
 pub(super) const ALLOWED_URLS_PROPERTY: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
@@ -172,9 +172,8 @@ impl HttpEndpoint {
     }
 }
 
-/// Editors and servers also write byte order marks, UTF-16 and Latin-1.
 fn to_text(bytes: &[u8]) -> Result<Secret, CallError> {
-    Ok(Secret::new(decode_text("", bytes).map_err(|_| "the content is not text")?))
+    Ok(Secret::new(decode_text(bytes)?))
 }
 
 /// Adds the error's code (RFC 6749, section 5.2). Its description may repeat the request.

@@ -9,7 +9,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use super::sts::Role;
 use crate::client::ClientError;
-use crate::client::properties::{ClientProperties, read_file};
+use crate::client::properties::{ClientProperties, read_text_file};
 use ottla_base::common::{Secret, lock};
 use ottla_base::env::{Env, Net, Tasks};
 use ottla_remote::PlatformKeys;
@@ -61,11 +61,7 @@ fn read_profile(profile: &str) -> Result<BTreeMap<String, String>, ClientError> 
         let usual = || Some(std::env::home_dir()?.join(".aws").join(file));
         let path = variable(name).map(PathBuf::from).or_else(usual);
         let Some(path) = path.filter(|it| it.exists()) else { continue };
-        let text = ottla_config::decode_text(&path.to_string_lossy(), &read_file(&path)?);
-        values.extend(parse_profile(
-            &text.map_err(|it| ClientError::Config(it.to_string()))?,
-            profile,
-        ));
+        values.extend(parse_profile(&read_text_file(&path)?, profile));
     }
     Ok(values)
 }

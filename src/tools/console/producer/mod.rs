@@ -16,6 +16,7 @@ mod transaction;
 use std::io::{self, BufReader, ErrorKind, IsTerminal, Read};
 use std::time::{Duration, Instant};
 
+use ottla_base::common::{EncodingError, decode_text};
 use ottla_protocol::batch::{HEADER_BYTES, records};
 use ottla_protocol::error::ErrorCode;
 use ottla_schema::SchemaType;
@@ -147,11 +148,16 @@ impl<'a> Producer<'a> {
     }
 
     fn send_line(&mut self, line: &Line, parser: &mut LineParser) -> ToolResult {
-        let text = String::from_utf8_lossy(&line.bytes);
         // A truncated line is only reported.
         let Some(encoder) = self.encoder.as_mut().filter(|_| line.excess == 0) else {
+            // Kafka's tool sends any line, with a replacement for what is not UTF-8.
+            let text = String::from_utf8_lossy(&line.bytes);
             return self.send(&parser.parse(&text)?, line.excess);
         };
+        let text = decode_text(&line.bytes).map_err(|_| {
+            let error = EncodingError { line: parser.line_number as usize + 1 };
+            ToolError::message(format!("Cannot send the input: {error}"))
+        })?;
         let Some(mut record) = parser.parse_json(&text)? else { return Ok(()) };
         let number = parser.line_number;
         let at_line = |error| ToolError::message(format!("Cannot send line {number}: {error}"));

@@ -143,9 +143,8 @@ impl LineParser {
         Ok(ParsedRecord { headers, key, value })
     }
 
-    /// Passes over a byte order mark and a blank line, which editors leave and which are no JSON.
+    /// Passes over a blank line, which editors leave and which is no JSON.
     pub fn parse_json<'a>(&mut self, line: &'a str) -> Result<Option<ParsedRecord<'a>>, Exception> {
-        let line = line.trim_start_matches('\u{feff}');
         if line.trim_matches(' ').is_empty() && self.nullable(line).is_some() {
             self.line_number += 1;
             return Ok(None);

@@ -1,6 +1,5 @@
 //! Turns the JSON of keys and values into records, by the schemas that the properties choose.
 
-use ottla_config::decode_text;
 use ottla_protocol::batch::RecordHeader;
 use ottla_registry::{Definition, SchemaId, Side, message_path_bytes, subject_route};
 use ottla_schema::{Schema, SchemaType};
@@ -9,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::definition;
 use crate::admin::config_exception;
-use crate::client::properties::{ClientProperties, read_file};
+use crate::client::properties::{ClientProperties, read_text_file};
 use crate::client::registry::RegistryClient;
 use crate::console::{serialization_exception, unknown_class};
 use crate::java::{join, parse_number};
@@ -222,9 +221,7 @@ impl SchemaChoice<'_> {
         let schema = match (id, self.text("schema"), self.text("schema.file")) {
             (Some(id), ..) => return fetch_by_id(client, id).map(Some),
             (_, Some(text), _) => text.to_owned(),
-            (.., Some(path)) => {
-                decode_text(path, &read_file(path.as_ref())?).map_err(config_exception)?
-            }
+            (.., Some(path)) => read_text_file(path.as_ref())?,
             _ => return Ok(None),
         };
         Ok(Some(Definition {
