@@ -244,7 +244,6 @@ async fn authenticate(
         let response = connection.exchange(&request, 1, client_id).await;
         let response = response.map_err(|error| error.to_string())?;
         if response.error_code != ErrorCode::None as i16 {
-            exchange.note_refusal();
             return Err(response.error_message.unwrap_or_default().escape_debug().to_string());
         }
         match exchange.step(&response.auth_bytes).map_err(|error| error.to_string())? {

@@ -50,17 +50,19 @@ fn a_temporary_directory_is_the_owners_alone() {
 }
 
 #[test]
-fn a_tool_logs_in_to_a_broker_that_has_read_their_password_as_latin1() {
+fn a_tool_logs_in_with_a_password_beyond_ascii_as_written_or_as_java_reads_it() {
     let file = tempfile::NamedTempFile::new().unwrap();
-    let broker = EmbeddedBroker::builder().sasl("ann:grÃ¼n").topic("orders", 1).start().unwrap();
+    let broker = EmbeddedBroker::builder().sasl("ann:grün").topic("orders", 1).start().unwrap();
     for (mechanism, module) in [("PLAIN", "plain.Plain"), ("SCRAM-SHA-256", "scram.Scram")] {
-        let settings = format!(
-            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism={mechanism}\nsasl.jaas.config=\
-             org.apache.kafka.common.security.{module}LoginModule required username=ann password=grün;"
-        );
-        std::fs::write(file.path(), settings).unwrap();
-        let list = format!("topics --list --command-config {}", file.path().display());
-        assert_eq!(run_tool(broker.address(), &list, ""), "orders\n");
+        for password in ["grün", r"gr\u00c3\u00bcn"] {
+            let settings = format!(
+                "security.protocol=SASL_PLAINTEXT\nsasl.mechanism={mechanism}\nsasl.jaas.config=\
+                 org.apache.kafka.common.security.{module}LoginModule required username=ann password={password};"
+            );
+            std::fs::write(file.path(), settings).unwrap();
+            let list = format!("topics --list --command-config {}", file.path().display());
+            assert_eq!(run_tool(broker.address(), &list, ""), "orders\n");
+        }
     }
 }
 

@@ -92,7 +92,6 @@ pub fn log_in(
                 return Ok(success);
             }
             ServerStep::Failure(failure) => {
-                client.note_refusal();
                 return Err(failure.message(false));
             }
         }
@@ -280,7 +279,7 @@ async fn plain_admits_a_password_and_a_name_as_written_and_as_java_reads_them() 
 }
 
 #[tokio::test]
-async fn scram_admits_both_readings_of_a_known_password_and_a_client_tries_both() {
+async fn scram_admits_both_readings_of_a_known_password_and_a_client_sends_it_as_written() {
     let jaas = format!(".scram-sha-256.sasl.jaas.config={SCRAM_MODULE};");
     let config = config(&["sasl.enabled.mechanisms=SCRAM-SHA-256", &jaas], "");
     let hash = ScramMechanism::Sha256;
@@ -300,6 +299,7 @@ async fn scram_admits_both_readings_of_a_known_password_and_a_client_tries_both(
         assert_eq!(attempts(written, Some(misread), misread), [true; 3]);
         assert_eq!(attempts(written, Some(misread), "öther"), [false; 3]);
         // Kafka's tool has stored this one from a file.
-        assert_eq!(attempts(misread, None, written), [false, true, true]);
+        assert_eq!(attempts(misread, None, written), [false; 3]);
+        assert_eq!(attempts(misread, None, misread), [true; 3]);
     }
 }

@@ -63,22 +63,6 @@ impl NodeConnection {
         connector: Arc<Connector>,
         timeout: Duration,
     ) -> Result<Self, AttemptError> {
-        let uses_latin1 = || connector.login.as_ref().is_some_and(|login| login.uses_latin1());
-        let is_last_reading = uses_latin1();
-        match Self::open_once(address, connector.clone(), timeout) {
-            // The password was refused, but can be read in a second way.
-            Err(_) if !is_last_reading && uses_latin1() => {
-                Self::open_once(address, connector, timeout)
-            }
-            result => result,
-        }
-    }
-
-    fn open_once(
-        address: &str,
-        connector: Arc<Connector>,
-        timeout: Duration,
-    ) -> Result<Self, AttemptError> {
         let transport = connector
             .connect(address, timeout.min(connector.tuning.setup_timeout))
             .map_err(|it| AttemptError::Network(format!("Cannot connect to {address}: {it}")))?;
@@ -162,7 +146,6 @@ impl NodeConnection {
             let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
             let response = self.send(&request, i16::MAX)?;
             if response.error_code != 0 {
-                exchange.note_refusal();
                 let text = response.error_message.as_deref().unwrap_or("Authentication failed");
                 return Err(ClientError::Sasl(text.to_owned()).into());
             }

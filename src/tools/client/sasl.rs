@@ -68,11 +68,6 @@ impl SaslLogin {
         Ok(Self { mechanism: mechanism.name(), credentials })
     }
 
-    /// See [`PasswordLogin`].
-    pub fn uses_latin1(&self) -> bool {
-        matches!(&self.credentials, Credentials::Password(login) if login.uses_latin1())
-    }
-
     /// `address` is the node's `host:port`.
     pub fn start(&self, address: &str) -> Result<ClientExchange, ClientError> {
         match &self.credentials {
