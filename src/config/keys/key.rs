@@ -219,7 +219,7 @@ impl ConfigKey {
     }
 
     fn check_offset_reset(&self, text: &str) -> Result<(), ConfigError> {
-        let is_duration = |span: &str| duration::parse(span).is_some_and(|nanos| nanos >= 0);
+        let is_duration = |span: &str| duration::parse(span).is_some_and(|it| !it.is_negative());
         if matches!(text, "earliest" | "latest")
             || text.strip_prefix("by_duration:").is_some_and(is_duration)
         {

@@ -55,9 +55,9 @@ impl ShareSettings {
 
 fn parse_offset_reset(text: &str) -> ShareOffsetReset {
     match text.strip_prefix("by_duration:").and_then(duration::parse) {
-        Some(nanos) => ShareOffsetReset::ByDuration {
-            age_ms: (nanos / 1_000_000).try_into().unwrap_or(i64::MAX),
-        },
+        Some(age) => {
+            ShareOffsetReset::ByDuration { age_ms: age.as_millis().try_into().unwrap_or(i64::MAX) }
+        }
         None if text == "earliest" => ShareOffsetReset::Earliest,
         None => ShareOffsetReset::Latest,
     }

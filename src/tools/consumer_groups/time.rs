@@ -33,9 +33,9 @@ fn parse_with_zone(text: &str) -> Option<i64> {
 }
 
 pub fn parse_duration_ago(text: &str) -> Result<i64, Exception> {
-    let timestamp = parse_iso_duration(text).and_then(|nanos| {
-        i64::try_from((Timestamp::now().as_nanosecond() - nanos) / 1_000_000).ok()
-    });
+    let timestamp = parse_iso_duration(text)
+        .and_then(|age| i64::try_from(age.as_millis()).ok())
+        .map(|age_ms| Timestamp::now().as_millisecond() - age_ms);
     let class = "java.time.format.DateTimeParseException";
     timestamp.ok_or_else(|| Exception::new(class, "Text cannot be parsed to a Duration"))
 }

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use jiff::{Span, SpanRelativeTo, Timestamp};
+use jiff::Timestamp;
 
 use super::assignor::Assignor;
 use crate::admin::{EARLIEST, LATEST, RESPONSE_BYTES_MAX};
 use crate::client::ClientError;
 use crate::client::properties::ClientProperties;
 use ottla_base::common::millis;
+use ottla_config::parse_iso_duration;
 
 pub struct ConsumerSettings {
     pub group_id: String,
@@ -97,8 +98,7 @@ fn reset_timestamp(properties: &ClientProperties) -> Result<Option<i64>, ClientE
 }
 
 fn start_time(reset: &str) -> Option<i64> {
-    let span: Span = reset.strip_prefix("by_duration:")?.parse().ok()?;
-    let age = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+    let age = parse_iso_duration(reset.strip_prefix("by_duration:")?)?;
     let age = i64::try_from(age.as_millis()).ok().filter(|age| *age >= 0)?;
     Some((Timestamp::now().as_millisecond() - age).max(0))
 }
