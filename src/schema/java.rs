@@ -4,6 +4,8 @@ use std::cmp::Ordering;
 use std::fmt::{LowerExp, Write};
 use std::str::FromStr;
 
+use ottla_base::common::{java_bucket, java_hash};
+
 /// `Double.toString` and `Float.toString`, as they are since Java 19.
 pub fn float_text<F: LowerExp + FromStr + PartialEq>(value: F) -> String {
     let shortest = format!("{value:e}");
@@ -104,9 +106,7 @@ pub fn string_order(left: &str, right: &str) -> Ordering {
 
 /// The place of a key in a `HashMap` of `count` keys, which decides the order of iteration.
 pub fn hash_bucket(key: &str, count: usize) -> usize {
-    let hash =
-        key.encode_utf16().fold(0_u32, |hash, it| hash.wrapping_mul(31).wrapping_add(it.into()));
-    (hash ^ (hash >> 16)) as usize % (count * 4).div_ceil(3).next_power_of_two().max(16)
+    java_bucket(java_hash(key), (count * 4).div_ceil(3).next_power_of_two().max(16))
 }
 
 /// `String.getBytes(ISO_8859_1)`.
