@@ -1,16 +1,17 @@
 //! One HTTP request on a connection of its own, to an identity provider, a registry or a node.
 
+use std::error::Error;
+use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::header::{HOST, USER_AGENT};
+use hyper::header::{CONTENT_LENGTH, HOST, TRANSFER_ENCODING, USER_AGENT};
 use hyper::http::request::Builder;
-use hyper::{Request, Response, Uri};
+use hyper::{HeaderMap, Request, Response, Uri};
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
-use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use url::Url;
@@ -22,7 +23,7 @@ use ottla_base::env::Dialer;
 const PRODUCT: &str = concat!("Ottla/", env!("CARGO_PKG_VERSION"));
 
 pub(crate) type HttpRequest = Request<Full<Bytes>>;
-pub type CallError = Box<dyn std::error::Error + Send + Sync>;
+pub type CallError = Box<dyn Error + Send + Sync>;
 type CallResult = Result<Response<Vec<u8>>, CallError>;
 
 #[derive(Clone, PartialEq, Eq)]
@@ -132,9 +133,9 @@ async fn send(
         while let Some(frame) = body.frame().await {
             match frame {
                 Ok(frame) => bytes.extend_from_slice(&frame.into_data().unwrap_or_default()),
-                // Many servers end an answer without closing TLS. JSON shows that it is whole.
-                Err(_) if serde_json::from_slice::<Value>(&bytes).is_ok() => break,
+                Err(error) if is_missing_tls_close(&head.headers, &*error) => break,
                 Err(error) if head.status.is_success() => return Err(error),
+                // The status of a refusal says more than the fault in its body.
                 Err(_) => break,
             }
         }
@@ -152,15 +153,73 @@ async fn send(
     }
 }
 
-#[test]
-fn a_location_is_resolved_as_in_a_browser_and_the_host_keeps_its_spelling() {
-    let base = HttpUrl::parse("http://[0:0::1]:8080/a/b/keys?x").unwrap();
-    for (location, expected) in [
-        ("../certs", "[0:0::1]:8080/a/certs"),
-        ("/new keys#first", "[0:0::1]:8080/new%20keys"),
-        ("/\\other/keys", "other:80/keys"),
-    ] {
-        let target = base.join(location).unwrap();
-        assert_eq!(target.address() + &target.path_and_query, expected);
+/// Many servers end a body that has no stated length by closing the socket, but not TLS. Where a
+/// length or chunks were announced, the same error means that the body is incomplete.
+fn is_missing_tls_close(headers: &HeaderMap, error: &(dyn Error + 'static)) -> bool {
+    let has_length =
+        headers.contains_key(CONTENT_LENGTH) || headers.contains_key(TRANSFER_ENCODING);
+    let cause = error.source().and_then(|it| it.downcast_ref::<io::Error>());
+    !has_length && cause.is_some_and(|it| it.kind() == io::ErrorKind::UnexpectedEof)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
+    use std::task::{Context, Poll};
+
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadBuf};
+
+    use super::*;
+
+    /// The end of a stream. rustls reports one without a close as `UnexpectedEof`.
+    struct ReadFailure(io::ErrorKind);
+
+    impl AsyncRead for ReadFailure {
+        fn poll_read(
+            self: Pin<&mut Self>,
+            _: &mut Context,
+            _: &mut ReadBuf,
+        ) -> Poll<io::Result<()>> {
+            Poll::Ready(Err(self.0.into()))
+        }
+    }
+
+    #[tokio::test]
+    async fn a_body_may_lack_the_close_of_tls_and_nothing_else() {
+        #[rustfmt::skip]
+        let table = [
+            ("\r\n<a/>",                                     UnexpectedEof,   Some("<a/>")),
+            ("Content-Length: 2\r\n\r\n{}",                  UnexpectedEof,   Some("{}")),
+            ("Content-Length: 3\r\n\r\n12",                  UnexpectedEof,   None),
+            ("Transfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n", UnexpectedEof,  None),
+            ("\r\n{}",                                       ConnectionReset, None),
+            ("\r\n[\"over the limit\"]",                     UnexpectedEof,   None),
+        ];
+        for (rest, end, expected) in table {
+            let (client, mut server) = tokio::io::duplex(1000);
+            let (reader, writer) = tokio::io::split(client);
+            let stream = tokio::io::join(reader.chain(ReadFailure(end)), writer);
+            let serve = async {
+                server.read_u8().await.unwrap();
+                server.write_all(format!("HTTP/1.1 200 OK\r\n{rest}").as_bytes()).await.unwrap();
+                server.shutdown().await.unwrap();
+            };
+            let (response, ()) = tokio::join!(send(stream, HttpRequest::default(), 10), serve);
+            let body = response.ok().map(Response::into_body);
+            assert_eq!(body.as_deref(), expected.map(str::as_bytes), "{rest:?}");
+        }
+    }
+
+    #[test]
+    fn a_location_is_resolved_as_in_a_browser_and_the_host_keeps_its_spelling() {
+        let base = HttpUrl::parse("http://[0:0::1]:8080/a/b/keys?x").unwrap();
+        for (location, expected) in [
+            ("../certs", "[0:0::1]:8080/a/certs"),
+            ("/new keys#first", "[0:0::1]:8080/new%20keys"),
+            ("/\\other/keys", "other:80/keys"),
+        ] {
+            let target = base.join(location).unwrap();
+            assert_eq!(target.address() + &target.path_and_query, expected);
+        }
     }
 }
