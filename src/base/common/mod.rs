@@ -41,7 +41,7 @@ pub mod varint;
 mod verification_guard;
 
 pub use address::{HostAndPort, format_address};
-pub use backoff::RetryBackoff;
+pub use backoff::{RetryBackoff, doubled_delay};
 pub use encoding::{EncodingError, TextDecoder, decode_properties, decode_text};
 pub use failure::Failure;
 pub use handover::handover;

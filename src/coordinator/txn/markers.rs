@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 use super::coordinator::{TxnCoordinator, TxnCoordinatorInner};
 use super::end_txn::MarkersWritten;
 use super::types::TxnMarkers;
-use ottla_base::common::{TopicPartition, TransactionalId, lock};
+use ottla_base::common::{TopicPartition, TransactionalId, doubled_delay, lock};
 use ottla_base::machine::{Position, RuntimeState};
 use ottla_metadata::Image;
 use ottla_protocol::records::txn::MarkerEnd;
@@ -137,7 +137,7 @@ impl Drop for TxnCoordinatorInner {
 }
 
 async fn send_with_retries(coordinator: TxnCoordinator, mut markers: Vec<TxnMarkers>) {
-    let mut backoff = RETRY_BACKOFF;
+    let mut backoff = Duration::ZERO;
     loop {
         let batch: Arc<[TxnMarkers]> = markers.into();
         let results = coordinator.write_markers(&batch).await;
@@ -154,8 +154,8 @@ async fn send_with_retries(coordinator: TxnCoordinator, mut markers: Vec<TxnMark
         if markers.is_empty() {
             return;
         }
+        backoff = doubled_delay(backoff, RETRY_BACKOFF, RETRY_BACKOFF_MAX);
         coordinator.inner.env.clock.sleep(backoff).await;
-        backoff = RETRY_BACKOFF_MAX.min(backoff * 2);
         markers.retain(|markers| coordinator.renew_claim(markers));
         if markers.is_empty() {
             return;

@@ -8,7 +8,7 @@ use super::download::ChunkSource;
 use super::{RemoteLog, RemoteStorage, TierError};
 use crate::error::{ReplicaError, RetriableReplicaError};
 use crate::partition::{BucketDuty, ListedOffset, OffsetSpec, Partition};
-use ottla_base::common::{LeaderEpoch, NO_TIMESTAMP, Offset, lock};
+use ottla_base::common::{LeaderEpoch, NO_TIMESTAMP, Offset, doubled_delay, lock};
 use ottla_base::env::Instant;
 use ottla_base::telemetry::RateLimit;
 use ottla_remote::{Manifest, RemoteError};
@@ -196,7 +196,7 @@ impl RemoteStorage {
                 return Err(self.report_read_failure(&log.partition, &error, warnings));
             }
             clock.sleep(pause).await;
-            pause = FIRST_RETRY_PAUSE.max(2 * pause);
+            pause = doubled_delay(pause, FIRST_RETRY_PAUSE, RETRY_TIME);
         }
     }
 

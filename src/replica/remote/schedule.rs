@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use super::job::{Job, Urgency};
 use super::{RemoteLog, RemoteStorage, TierError};
 use crate::partition::{BucketDuty, TierStatus};
-use ottla_base::common::{Offset, lock};
+use ottla_base::common::{Offset, doubled_delay, lock};
 use ottla_base::env::Instant;
 use ottla_config::BucketMode;
 use ottla_remote::{Cleanup, RemoteError};
@@ -296,11 +296,11 @@ impl RemoteStorage {
         progress.backoff = match &result {
             Ok(_) => Duration::ZERO,
             Err(TierError::Postponed) => TICK_MIN,
-            Err(_) => progress
-                .backoff
-                .saturating_mul(2)
-                .max(keys.task_retry_backoff)
-                .min(keys.task_retry_backoff_max),
+            Err(_) => doubled_delay(
+                progress.backoff,
+                keys.task_retry_backoff,
+                keys.task_retry_backoff_max,
+            ),
         };
         drop(progress);
         result.inspect_err(|error| self.report_failure(log, error)).is_ok()

@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::{ApiVersionsResponse, TopicName};
 use kafka_protocol::protocol::{Request, StrBytes};
-use ottla_base::common::{CompactSort, TopicPartition};
+use ottla_base::common::{CompactSort, TopicPartition, doubled_delay};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::peer::PeerRequest;
 use ottla_protocol::schema::HasMessageSchema;
@@ -294,7 +294,7 @@ impl Admin {
                 Ok(value) => return Ok(value),
                 Err(error) => self.prepare_retry(call, error, backoff)?,
             }
-            backoff = (backoff * 2).min(BACKOFF_MAX);
+            backoff = doubled_delay(backoff, BACKOFF_MIN, BACKOFF_MAX);
         }
     }
 

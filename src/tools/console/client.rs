@@ -5,6 +5,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+use ottla_base::common::doubled_delay;
 use ottla_protocol::error::ErrorCode;
 
 use crate::admin::{Admin, AttemptError, Bootstrap, address, await_resolution};
@@ -27,6 +28,7 @@ pub struct Client {
     retry_backoff: Backoff,
     /// The attempts that have failed in a row. The caller resets this when it makes progress.
     pub failures: u32,
+    last_pause: Duration,
     next_warning: Instant,
 }
 
@@ -41,12 +43,6 @@ impl Backoff {
         let read = |name, default| properties.millis(&format!("{prefix}.{name}"), default);
         let first = read("backoff.ms", 20)?.max(Duration::from_millis(1));
         Ok(Self { first, max: read("backoff.max.ms", 1000)?.max(first) })
-    }
-
-    fn next(self, failures: &mut u32) -> Duration {
-        let pause = self.first.saturating_mul(1 << (*failures).min(20)).min(self.max);
-        *failures = failures.saturating_add(1);
-        pause
     }
 }
 
@@ -74,6 +70,7 @@ impl Client {
             reconnect_backoff: Backoff::read(properties, "reconnect")?,
             retry_backoff: Backoff::read(properties, "retry")?,
             failures: 0,
+            last_pause: Duration::ZERO,
             next_warning: Instant::now(),
         })
     }
@@ -97,7 +94,7 @@ impl Client {
             self.next_warning = Instant::now() + WARNING_INTERVAL;
             log("WARN", warning);
         }
-        Ok(backoff.next(&mut self.failures))
+        Ok(self.count_failure(backoff))
     }
 
     /// Like [`Self::recover`], for calls to a coordinator. Consumers retry more of its errors than
@@ -111,7 +108,15 @@ impl Client {
 
     /// The pause before a retry for which there is no error to tell.
     pub fn next_backoff(&mut self) -> Duration {
-        self.retry_backoff.next(&mut self.failures)
+        self.count_failure(self.retry_backoff)
+    }
+
+    /// Returns the pause after this failure.
+    fn count_failure(&mut self, backoff: Backoff) -> Duration {
+        let previous = if self.failures == 0 { Duration::ZERO } else { self.last_pause };
+        self.failures = self.failures.saturating_add(1);
+        self.last_pause = doubled_delay(previous, backoff.first, backoff.max);
+        self.last_pause
     }
 
     /// Describes a topic. The error is retriable while the topic does not exist.
@@ -162,4 +167,19 @@ fn canonical_addresses(alias: String) -> Vec<String> {
     let Ok(sockets) = alias.to_socket_addrs() else { return vec![alias] };
     let name = |ip| dns_lookup::lookup_addr(&ip).unwrap_or_else(|_| ip.to_string());
     sockets.map(|socket| address(&name(socket.ip()), socket.port().into())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_double_until_the_caller_makes_progress() {
+        let properties = ClientProperties::default();
+        let mut client = Client::new("127.0.0.1:0", &properties, Duration::ZERO).unwrap();
+        let pauses = [(); 8].map(|()| client.next_backoff().as_millis());
+        assert_eq!(pauses, [20, 40, 80, 160, 320, 640, 1000, 1000]);
+        client.failures = 0;
+        assert_eq!(client.next_backoff().as_millis(), 20);
+    }
 }

@@ -12,7 +12,7 @@ use super::types::StreamsHeartbeatParams;
 use crate::group::decider::GroupDecider;
 use crate::group::membership::MembershipError;
 use crate::group::types::{GroupId, MemberId};
-use ottla_base::common::IntoBTree;
+use ottla_base::common::{IntoBTree, doubled_delay};
 use ottla_base::env::Instant;
 use ottla_metadata::Image;
 use ottla_protocol::messages::streams_group_describe::TopologyDescription;
@@ -105,8 +105,11 @@ impl StreamsWatch {
         if self.description.is_some() || self.description_deadline.is_some_and(|it| now < it) {
             return false;
         }
-        self.description_backoff =
-            (2 * self.description_backoff).clamp(DESCRIPTION_BACKOFF_MIN, DESCRIPTION_BACKOFF_MAX);
+        self.description_backoff = doubled_delay(
+            self.description_backoff,
+            DESCRIPTION_BACKOFF_MIN,
+            DESCRIPTION_BACKOFF_MAX,
+        );
         self.description_deadline = Some(now + self.description_backoff);
         true
     }

@@ -12,6 +12,7 @@ use super::jwt::Jwt;
 use super::key_set::{KeySet, SignatureError};
 use crate::sasl::SaslConfigError;
 use crate::sasl::jaas::LoginModule;
+use ottla_base::common::doubled_delay;
 use ottla_base::env::Env;
 use ottla_config::{BrokerConfig, SaslKeys};
 
@@ -102,7 +103,7 @@ impl KeyFetcher {
                 return result;
             }
             clock.sleep_until(clock.deadline_in(backoff).min(deadline)).await;
-            backoff = backoff.saturating_mul(2);
+            backoff = doubled_delay(backoff, self.backoff, self.backoff_max);
         }
     }
 
