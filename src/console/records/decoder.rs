@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 
 use super::json;
@@ -170,9 +171,12 @@ pub fn binary_integer(bytes: &[u8]) -> Option<i64> {
 }
 
 pub fn hex(bytes: &[u8]) -> String {
-    let digit = |number: u8| char::from(b"0123456789abcdef"[usize::from(number)]);
     let mut text = String::with_capacity(3 * bytes.len());
-    text.extend(bytes.iter().flat_map(|byte| [' ', digit(byte >> 4), digit(byte & 15)]).skip(1));
+    for byte in bytes.chunks(1) {
+        HEXLOWER.encode_append(byte, &mut text);
+        text.push(' ');
+    }
+    text.pop();
     text
 }
 

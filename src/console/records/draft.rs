@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
+use data_encoding::HEXLOWER_PERMISSIVE;
 use similar::TextDiff;
 
 use super::decoder::{
@@ -233,15 +234,13 @@ fn with_plain_lines(text: &str) -> String {
 }
 
 pub fn parse_hex(text: &str) -> PageResult<Bytes> {
-    let digits = text.trim().trim_start_matches("0x").chars().filter(|it| !it.is_whitespace());
-    let digits: Option<Vec<u8>> = digits.map(|it| Some(it.to_digit(16)? as u8)).collect();
-    let digits = digits.filter(|it| it.len().is_multiple_of(2)).ok_or_else(|| {
+    let digits = text.trim().trim_start_matches("0x").replace(char::is_whitespace, "");
+    HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).map(Bytes::from).map_err(|_| {
         PageError::invalid(format!(
             "{} is not hex. Write two digits for each byte, as in 00 ff.",
             quoted(text)
         ))
-    })?;
-    Ok(digits.chunks(2).map(|pair| (pair[0] << 4) | pair[1]).collect())
+    })
 }
 
 /// Each header is a line `name=value`, or only a name if its value is null.

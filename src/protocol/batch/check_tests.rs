@@ -303,8 +303,7 @@ const JAVA_CLIENT_BATCHES: [&str; 5] = [
 
 fn from_hex(text: &str) -> Bytes {
     let digits: Vec<u8> = text.bytes().filter(u8::is_ascii_hexdigit).collect();
-    let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap();
-    digits.chunks(2).map(byte).collect()
+    data_encoding::HEXLOWER.decode(&digits).unwrap().into()
 }
 
 #[test]

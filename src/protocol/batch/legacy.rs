@@ -145,8 +145,7 @@ mod tests {
         let lines = include_str!("legacy_samples.txt").lines().filter(|it| !it.starts_with('#'));
         lines.map(|line| {
             let (name, hex) = line.rsplit_once(' ').unwrap();
-            let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
-            (name, (0..hex.len()).step_by(2).map(byte).collect())
+            (name, data_encoding::HEXLOWER.decode(hex.as_bytes()).unwrap())
         })
     }
 

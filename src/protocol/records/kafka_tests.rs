@@ -8,10 +8,7 @@ use super::txn::TransactionRecord;
 
 fn from_hex(hex: &str) -> Bytes {
     let digits = hex.split_whitespace().collect::<String>();
-    (0..digits.len())
-        .step_by(2)
-        .map(|index| u8::from_str_radix(&digits[index..index + 2], 16).unwrap())
-        .collect()
+    data_encoding::HEXLOWER.decode(digits.as_bytes()).unwrap().into()
 }
 
 #[test]

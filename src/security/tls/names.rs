@@ -1,9 +1,9 @@
 //! The names in a certificate, written and compared as Java does.
 
 use std::collections::BTreeSet;
-use std::fmt::Write;
 use std::net::IpAddr;
 
+use data_encoding::HEXLOWER;
 use unicode_normalization::UnicodeNormalization;
 use x509_parser::asn1_rs::{Any, Class, FromDer, Oid, Tag, ToDer};
 use x509_parser::certificate::X509Certificate;
@@ -117,17 +117,9 @@ pub fn distinguished_name(name: &X509Name<'_>) -> String {
 /// longer than any real one is written in hexadecimal.
 pub fn dotted(oid: &Oid<'_>) -> String {
     match oid.as_bytes() {
-        bytes if bytes.len() > 128 => hexadecimal(bytes),
+        bytes if bytes.len() > 128 => HEXLOWER.encode(bytes),
         _ => oid.to_id_string(),
     }
-}
-
-fn hexadecimal(bytes: &[u8]) -> String {
-    let mut text = String::new();
-    for byte in bytes {
-        let _ = write!(text, "{byte:02x}");
-    }
-    text
 }
 
 fn keyword(oid: &str) -> Option<&'static str> {
@@ -141,7 +133,7 @@ fn format_attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
         return format!("{keyword}={}", escape(&text));
     }
     let value = attribute.attr_value().to_der_vec().unwrap_or_default();
-    format!("{}=#{}", keyword.unwrap_or(&oid), hexadecimal(&value))
+    format!("{}=#{}", keyword.unwrap_or(&oid), HEXLOWER.encode(&value))
 }
 
 /// Returns `None` for malformed text too, so that two subjects never get one name by replacement.

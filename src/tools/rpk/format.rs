@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD, Engine};
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use jiff::Timestamp;
 use jiff::fmt::strtime;
 use ottla_protocol::batch::Record;
@@ -80,11 +81,7 @@ fn modifier_length(text: &str) -> Option<usize> {
 }
 
 pub fn decode_hex(digits: &[u8]) -> Option<Vec<u8>> {
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    digits
-        .chunks(2)
-        .map(|pair| Some((digit(&pair[0])? * 16 + digit(pair.get(1)?)?) as u8))
-        .collect()
+    HEXLOWER_PERMISSIVE.decode(digits).ok()
 }
 
 pub struct PlacedRecord<'a> {
@@ -187,7 +184,7 @@ fn field(letter: char, modifier: &str) -> Option<Part> {
 fn text_encoder(modifier: &str) -> Option<TextEncoder> {
     Some(match modifier {
         "" => |bytes| bytes.to_vec(),
-        "hex" => |bytes| bytes.iter().flat_map(|byte| format!("{byte:02x}").into_bytes()).collect(),
+        "hex" => |bytes| HEXLOWER.encode(bytes).into(),
         "base64" => |bytes| BASE64_STANDARD.encode(bytes).into(),
         "base64raw" => |bytes| BASE64_STANDARD_NO_PAD.encode(bytes).into(),
         _ => return None,

@@ -1,6 +1,7 @@
 //! Amazon's signature version 4, for a GET of `/` that has it in its query.
 
 use aws_lc_rs::{digest, hmac};
+use data_encoding::HEXLOWER;
 use jiff::Timestamp;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
@@ -43,7 +44,7 @@ impl Request<'_> {
         let signature = scope.into_iter().chain([&*text]).fold(secret, |key, part| {
             hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes()).as_ref().to_vec()
         });
-        parameters.push(("X-Amz-Signature", hex(&signature)));
+        parameters.push(("X-Amz-Signature", HEXLOWER.encode(&signature)));
         parameters
     }
 }
@@ -57,9 +58,5 @@ pub fn encode_query(parameters: &Parameters) -> String {
 }
 
 fn sha256(text: &str) -> String {
-    hex(digest::digest(&digest::SHA256, text.as_bytes()).as_ref())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    java::join(bytes.iter().map(|it| format!("{it:02x}")), "")
+    HEXLOWER.encode(digest::digest(&digest::SHA256, text.as_bytes()).as_ref())
 }
