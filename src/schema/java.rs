@@ -1,26 +1,10 @@
 //! Numbers and strings as Java and its JSON library Jackson print and sort them.
 
 use std::cmp::Ordering;
-use std::fmt::{LowerExp, Write};
-use std::str::FromStr;
+use std::fmt::Write;
 
+pub use ottla_base::common::format_java_float as float_text;
 use ottla_base::common::{java_bucket, java_hash};
-
-/// `Double.toString` and `Float.toString`, as they are since Java 19.
-pub fn float_text<F: LowerExp + FromStr + PartialEq>(value: F) -> String {
-    let shortest = format!("{value:e}");
-    let Some((mantissa, _)) = shortest.split_once('e') else {
-        return shortest.replace("inf", "Infinity");
-    };
-    // Java takes at least two digits, and the even one in a tie.
-    let decimals = mantissa.bytes().filter(u8::is_ascii_digit).count().max(2) - 1;
-    let nearest = format!("{value:.decimals$e}");
-    let text = if nearest.parse().ok() == Some(value) { nearest } else { shortest };
-    match text.parse::<f64>() {
-        Ok(plain) if plain == 0.0 || (1e-3..1e7).contains(&plain.abs()) => format!("{plain:?}"),
-        _ => text.replace('e', "E"),
-    }
-}
 
 /// `BigDecimal.toString` of a valid JSON number, unless its exponent is out of range.
 pub fn decimal_text(number: &str) -> Option<String> {

@@ -1,5 +1,8 @@
 //! A client's text in the log, which it must not be able to flood or forge.
 
+use std::fmt::LowerExp;
+use std::str::FromStr;
+
 const QUOTED_CHARS_MAX: usize = 100;
 
 /// The first `chars_max` characters of `text`.
@@ -12,13 +15,18 @@ pub fn quoted(text: &str) -> String {
     format!("{:?}", truncate_chars(text, QUOTED_CHARS_MAX))
 }
 
-/// Java's `Double.toString` and `Float.toString`, which use an exponent outside 10⁻³..10⁷.
-pub fn format_java_float(number: impl std::fmt::Debug + std::fmt::LowerExp) -> String {
-    let scientific = format!("{number:e}");
-    match scientific.split_once('e') {
-        None => scientific.replace("inf", "Infinity"),
-        Some((_, exponent)) if matches!(exponent.parse(), Ok(-3..=6)) => format!("{number:?}"),
-        Some((digits, exponent)) if digits.contains('.') => format!("{digits}E{exponent}"),
-        Some((digit, exponent)) => format!("{digit}.0E{exponent}"),
+/// Java's `Double.toString` and `Float.toString`, as they are since Java 19.
+pub fn format_java_float<F: LowerExp + FromStr + PartialEq>(value: F) -> String {
+    let shortest = format!("{value:e}");
+    let Some((mantissa, _)) = shortest.split_once('e') else {
+        return shortest.replace("inf", "Infinity");
+    };
+    // Java takes at least two digits, and the even one in a tie.
+    let decimals = mantissa.bytes().filter(u8::is_ascii_digit).count().max(2) - 1;
+    let nearest = format!("{value:.decimals$e}");
+    let text = if nearest.parse().ok() == Some(value) { nearest } else { shortest };
+    match text.parse::<f64>() {
+        Ok(plain) if plain == 0.0 || (1e-3..1e7).contains(&plain.abs()) => format!("{plain:?}"),
+        _ => text.replace('e', "E"),
     }
 }
