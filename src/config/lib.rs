@@ -18,7 +18,7 @@
 //! # Invariants
 //!
 //! - A change to how settings are parsed must never move a node away from its data; see
-//!   `startup/legacy.rs`.
+//!   `startup/existing_data.rs`.
 //! - The value of a password is never shown, nor that of an unknown key, which may be one.
 //! - Every honoured key has a reader outside this crate, and every dynamic one has a subscriber.
 //!   Tests enforce both.
@@ -85,7 +85,7 @@ pub use properties::{
     PropertyLine, format_line as format_property, parse as parse_properties,
     read as read_properties,
 };
-pub use startup::legacy::{KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
+pub use startup::existing_data::{KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
 pub use startup::load::load;
 pub use startup::local_cluster::{LOCAL_PEER_HOST, LocalNodePorts};
 pub use startup::sources::StartupSources;

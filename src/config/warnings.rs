@@ -20,9 +20,6 @@ pub struct ConfigWarnings {
     pub non_utf8_variables: Vec<String>,
     /// Keys whose value has a variable that its provider could not resolve.
     pub unresolved: Vec<String>,
-    /// Keys that keep the value which the first release parsed, because the node's data depends on
-    /// it.
-    pub legacy_overrides: Vec<&'static str>,
     /// Warnings about the data directories found in the container.
     pub container: Vec<String>,
     /// Warnings about the settings that concern other nodes.
@@ -109,14 +106,6 @@ impl ConfigWarnings {
         if !self.unresolved.is_empty() {
             let names = self.unresolved.join(", ");
             tracing::warn!(names, "no config provider resolves the variables in these settings");
-        }
-        if !self.legacy_overrides.is_empty() {
-            tracing::warn!(
-                names = self.legacy_overrides.join(", "),
-                "ignoring these settings to keep the node on its existing data, which an earlier \
-                 release created after misreading them; set them to the values in the ready line, \
-                 or move that directory away to start empty"
-            );
         }
     }
 }

@@ -50,11 +50,12 @@ pub(crate) fn resolve(
         if let Some(target) = name.strip_suffix("_FILE").filter(has_file) {
             let content = read_password(strip_quotes(value), &origin, &sources.files)?;
             from_files.push((target.to_owned(), content.expose().to_owned()));
-        } else if name == "KAFKA_LOGS_DIRS" && would_hide_data(value, sources) {
-            warnings.push(format!("ignoring {origin}: a default directory has the node's data"));
         } else if let Some(error) = alias.and_then(|target| check_value(target, value).err()) {
             warnings.push(format!("ignoring {origin}: {error}"));
         } else if alias.is_none_or(|target| sources.variable(target).is_none()) {
+            if name == "KAFKA_LOGS_DIRS" {
+                check_names_data(value, sources).map_err(|error| error.with_origin(&origin))?;
+            }
             // Docker's links copy another container's variables under such names.
             let is_own = name.starts_with("KAFKA_") && !name.contains("_ENV_KAFKA_");
             let value = match is_own && sources.applies(name) {
@@ -75,10 +76,16 @@ fn check_value(variable: &str, value: &str) -> Result<(), ConfigError> {
     key.filter(|_| !value.is_empty()).map_or(Ok(()), |key| key.parse(strip_quotes(value)).map(drop))
 }
 
-/// Earlier releases ignored `KAFKA_LOGS_DIRS`, and so kept the data in a default directory.
-fn would_hide_data(dirs: &str, sources: &StartupSources) -> bool {
-    let is_named = |dir: &&str| strip_quotes(dirs).split(',').any(|named| named.trim() == *dir);
-    !formatted_dirs(&sources.files, DATA_DIRS).iter().all(is_named)
+/// Releases that ignored `KAFKA_LOGS_DIRS` have left their data in a default directory.
+fn check_names_data(dirs: &str, sources: &StartupSources) -> Result<(), ConfigError> {
+    let is_named = |dir: &str| strip_quotes(dirs).split(',').any(|named| named.trim() == dir);
+    match formatted_dirs(&sources.files, DATA_DIRS).into_iter().find(|dir| !is_named(dir)) {
+        None => Ok(()),
+        Some(dir) => Err(ConfigError::rule_with_hint(
+            format!("`{dir}` has a node's data, but is not among the log directories"),
+            "remove `KAFKA_LOGS_DIRS` to go on with that data, or move the data to its directory",
+        )),
+    }
 }
 
 fn substitute(value: &str, sources: &StartupSources) -> Result<String, ConfigError> {

@@ -12,7 +12,7 @@ use crate::error::ConfigError;
 use crate::keys::broker::{LogKeys, NodeKeys};
 use crate::keys::table::RawConfig;
 use crate::lookup::is_visible;
-use crate::startup::legacy::read_meta_properties;
+use crate::startup::existing_data::read_meta_properties;
 use crate::startup::local_cluster::BROKERS_KEY;
 use crate::startup::sources::StartupSources;
 use crate::startup::variables::{BITNAMI_PREFIX, derive_listeners, strip_quotes};

@@ -9,7 +9,9 @@ use crate::error::ConfigError;
 use crate::keys::broker::{BrokerConfig, LogKeys};
 use crate::keys::table::RawConfig;
 use crate::lookup::is_visible;
-use crate::startup::legacy::{KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME, read_meta_properties};
+use crate::startup::existing_data::{
+    KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME, read_meta_properties,
+};
 use crate::startup::sources::StartupSources;
 use crate::static_config::{ConfigOrigin, StaticConfig};
 use crate::validation::roles::{BOOTSTRAP_SERVERS_KEY, ZOOKEEPER_LISTENER};

@@ -1,7 +1,7 @@
 //! Turns the sources into a validated configuration at startup.
 
 use super::sources::StartupSources;
-use super::{fork, legacy, local_cluster, providers, switches, test_mode, variables};
+use super::{existing_data, fork, local_cluster, providers, switches, test_mode, variables};
 use crate::access;
 use crate::error::ConfigError;
 use crate::image::{ImageConventions, aliases};
@@ -29,19 +29,17 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
     let variables_in_file = remove_variables_in_file(&mut statics);
     let stray_lines = remove_stray_lines(&mut statics);
     normalize_authorizer_flag(&mut statics);
-    let (mut image, mut legacy_overrides) = (None, Vec::new());
+    let mut image = None;
     if sources.is_image() {
         image = Some(ImageConventions::translate(&mut statics, sources, &mut container)?);
     } else if !sources.is_kafka_script {
-        // The first release had neither the image nor the scripts.
-        legacy_overrides = legacy::preserve_identity(&mut statics, sources);
+        existing_data::check_no_data_is_left_behind(&statics, sources)?;
     }
-    check_identity_is_resolved(&statics, &unresolved, sources)?;
+    check_identity_is_resolved(&statics, &unresolved)?;
     local_cluster::check_per_node_keys(&statics)?;
     let mut warnings = ConfigWarnings {
         stray_lines,
         unresolved,
-        legacy_overrides,
         container,
         non_utf8_variables: sources.non_utf8_variables.clone(),
         ..check_key_support(&statics)?
@@ -70,14 +68,7 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
     {
         statics.set_if_absent("auto.create.topics.enable", "false", ConfigOrigin::OttlaDefault);
     }
-    let config = validate(&statics).or_else(|error| {
-        let single_node = legacy::without_bootstrap_servers(&statics, sources);
-        let Some(Ok(config)) = single_node.map(BrokerConfig::from_statics) else {
-            return Err(error);
-        };
-        warnings.cluster.push(format!("ignoring {}: {error}", roles::BOOTSTRAP_SERVERS_KEY));
-        Ok(config)
-    })?;
+    let config = validate(&statics)?;
     access::check_sources(&config, sources)?;
     test_mode::check(&config)?;
     local_cluster::check(&config, &sources.files)?;
@@ -143,19 +134,17 @@ fn validate(statics: &StaticConfig) -> Result<BrokerConfig, ConfigError> {
 fn check_identity_is_resolved(
     statics: &StaticConfig,
     unresolved: &[String],
-    sources: &StartupSources,
 ) -> Result<(), ConfigError> {
-    let mut identity = statics.iter().filter(|(name, _, _)| legacy::IDENTITY_KEYS.contains(name));
+    let mut identity =
+        statics.iter().filter(|(name, _, _)| existing_data::IDENTITY_KEYS.contains(name));
     match identity.find(|(name, _, _)| unresolved.iter().any(|key| key == name)) {
-        Some((name, value, origin)) if !legacy::refers_to_existing_node(statics, sources) => {
-            Err(ConfigError::rule_with_hint(
-                format!("`{name}` has a variable that no config provider resolves: {value}"),
-                "define the variable; the supported providers are Kafka's EnvVarConfigProvider, \
+        Some((name, value, origin)) => Err(ConfigError::rule_with_hint(
+            format!("`{name}` has a variable that no config provider resolves: {value}"),
+            "define the variable; the supported providers are Kafka's EnvVarConfigProvider, \
                  FileConfigProvider and DirectoryConfigProvider",
-            )
-            .with_origin(origin))
-        }
-        _ => Ok(()),
+        )
+        .with_origin(origin)),
+        None => Ok(()),
     }
 }
 

@@ -1,11 +1,11 @@
 //! The static configuration. `sources` merges the file, the `variables`, the arguments and the
 //! `java_options`. `load` then resolves `providers`, expands the security `switches` and validates.
-//! `legacy` keeps a node on its data, and `local_cluster` derives the settings of each node of
+//! `existing_data` finds a node's data, and `local_cluster` derives the settings of each node of
 //! `--brokers`. `test_mode` has the defaults of `--test`, and `fork` drops what is a parent's own.
 
+pub(crate) mod existing_data;
 pub(crate) mod fork;
 pub(crate) mod java_options;
-pub(crate) mod legacy;
 pub(crate) mod load;
 pub(crate) mod local_cluster;
 pub(crate) mod providers;

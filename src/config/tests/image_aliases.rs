@@ -114,9 +114,9 @@ fn an_alias_of_bitnamis_counts_unless_its_variable_is_set() {
 #[test]
 fn an_alias_does_not_move_a_node_away_from_its_data() {
     let formatted = [("/var/lib/kafka/data/meta.properties", "")];
-    let (config, warnings) = load_in_image(&[("KAFKA_LOGS_DIRS", "/own")], &formatted).unwrap();
-    assert_eq!(config.log.directories(), ["/var/lib/kafka/data"]);
-    assert!(warnings.container[0].contains("KAFKA_LOGS_DIRS"), "{warnings:?}");
+    let error = load_in_image(&[("KAFKA_LOGS_DIRS", "/own")], &formatted).unwrap_err().to_string();
+    assert!(error.contains("`/var/lib/kafka/data` has a node's data"), "{error}");
+    assert!(load_in_image(&[("KAFKA_LOGS_DIRS", "/var/lib/kafka/data")], &formatted).is_ok());
 }
 
 #[test]

@@ -99,19 +99,11 @@ fn a_voter_that_listens_everywhere_advertises_its_address_among_the_voters() {
 }
 
 #[test]
-fn a_single_node_starts_despite_quorum_settings_that_it_cannot_use() {
-    let sources = |text: &str, files| StartupSources { files, ..file(text) };
-    let existing = || Files::with_contents(&[("/d/__ottla_metadata/quorum.log", "")]);
-    let empty = || Files::with_contents(&[]);
-    for (sources, warning_count) in [
-        (sources("controller.quorum.voters=1@0.0.0.0:0", empty()), 0),
-        (sources("controller.quorum.bootstrap.servers=localhost:9093", empty()), 1),
-        (sources("controller.quorum.bootstrap.servers=a,b;log.dirs=/d", existing()), 1),
-    ] {
-        let (config, warnings) = load(&sources).unwrap();
-        assert_eq!(config.node.controller_quorum_bootstrap_servers, [""; 0]);
-        assert_eq!(warnings.cluster.len(), warning_count);
-    }
+fn a_single_node_may_name_any_address_for_itself_but_needs_a_listener_for_bootstrap_servers() {
+    let (_, warnings) = load(&file("controller.quorum.voters=1@0.0.0.0:0")).unwrap();
+    assert_eq!(warnings.cluster, [""; 0]);
+    let error = load(&file("controller.quorum.bootstrap.servers=localhost:9093")).unwrap_err();
+    assert!(error.to_string().contains("controller.listener.names must contain"), "{error}");
 }
 
 #[test]

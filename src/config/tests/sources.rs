@@ -1,4 +1,4 @@
-//! Tests of file encodings, environment variables, config providers and legacy parsing.
+//! Tests of file encodings, environment variables, config providers and data that is left behind.
 
 use std::path::Path;
 
@@ -170,44 +170,24 @@ fn unresolved_variable_is_reported_and_rejected_in_a_log_dir() {
 }
 
 #[test]
-fn node_keeps_data_created_under_legacy_parsing() {
-    let bitnami = [("KAFKA_CFG_NODE_ID", "0"), ("KAFKA_CFG_CONTROLLER_QUORUM_VOTERS", "0@h:1")];
-    let variables = environment(&bitnami).variables;
+fn a_node_does_not_start_empty_beside_data_that_a_misreading_has_put_elsewhere() {
+    let variables = environment(&[("KAFKA_CFG_LOG_DIRS", "/a")]).variables;
     let table = [
-        (raw_file(*b"log.dirs=/m\xfcll"), ("/m\u{fffd}ll", 1), ("/müll", 1)),
-        (raw_file("log.dirs=/\\uD83D\\uDE00"), ("/uD83DuDE00", 1), ("/\u{1f600}", 1)),
-        (raw_file("\u{feff}log.dirs=/a\nlog.dir=/b"), ("/b", 1), ("/a", 1)),
-        (raw_file("\u{feff}log.dirs=/a\nlog.dir=/b\ncordoned.log.dirs=/a"), ("/b", 1), ("/a", 1)),
-        (raw_file("log.dirs=/a\n# id\rnode.id=7\r"), ("/a", 1), ("/a", 7)),
-        (with_providers("log.dirs=/${env:MY_ZONE}"), ("/${env:MY_ZONE}", 1), ("/z", 1)),
-        (StartupSources { variables, ..file("log.dirs=/a") }, ("/a", 1), ("/a", 0)),
+        (raw_file(*b"log.dirs=/m\xfcll"), "/m\u{fffd}ll", "/müll"),
+        (raw_file("log.dirs=/\\uD83D\\uDE00"), "/uD83DuDE00", "/\u{1f600}"),
+        (raw_file("\u{feff}log.dirs=/a\nlog.dir=/b"), "/b", "/a"),
+        (raw_file("log.dir=/b\n# data\rlog.dirs=/a\r"), "/b", "/a"),
+        (with_providers("log.dirs=/${env:MY_ZONE}"), "/${env:MY_ZONE}", "/z"),
+        (StartupSources { variables, ..file("log.dirs=/b") }, "/b", "/a"),
     ];
-    for (sources, legacy, intended) in table {
-        for (existing, expected) in
-            [(None, intended), (Some(legacy), legacy), (Some(intended), intended)]
-        {
-            if let Some((dir, id)) = existing {
-                write_file(&sources, &format!("{dir}/meta.properties"), &format!("node.id={id}"));
-                write_file(&sources, &format!("{dir}/{METADATA_DIR_NAME}/log"), "");
-            }
-            let (config, warnings) = load(&sources).unwrap();
-            assert_eq!((&*config.log.directories()[0], config.node.node_id), expected);
-            assert_eq!(warnings.legacy_overrides.is_empty(), expected == intended);
-        }
-    }
-}
-
-#[test]
-fn new_disk_or_wrong_id_does_not_switch_to_the_legacy_directory() {
-    for (dirs, id) in [("/own,/new", "1"), ("/own", "2")] {
-        let variables =
-            environment(&[("KAFKA_CFG_LOG_DIRS", dirs), ("KAFKA_CFG_NODE_ID", id)]).variables;
-        let sources = StartupSources { variables, ..file("log.dirs=/other") };
-        for dir in ["/own", "/other"] {
-            write_file(&sources, &format!("{dir}/meta.properties"), "node.id=1");
-            write_file(&sources, &format!("{dir}/{METADATA_DIR_NAME}/log"), "");
-        }
-        assert_eq!(load(&sources).unwrap().0.log.directories().join(","), dirs);
+    for (sources, misread, intended) in table {
+        let directories = || load(&sources).unwrap().0.log.directories().join(",");
+        assert_eq!(directories(), intended);
+        write_file(&sources, &format!("{misread}/{METADATA_DIR_NAME}/log"), "");
+        let error = load_error(&sources);
+        assert!(error.contains(&format!("`{misread}` has a node's data")), "{error}");
+        write_file(&sources, &format!("{intended}/meta.properties"), "node.id=1");
+        assert_eq!(directories(), intended);
     }
 }
 
