@@ -278,10 +278,9 @@ impl ProducerSettings {
 fn codec(properties: &ClientProperties) -> Result<Codec, ClientError> {
     let names = ["none", "gzip", "snappy", "lz4", "zstd"];
     let name = properties.choice("compression.type", &names)?;
-    // A topic's levels have the same names and ranges. Earlier releases took librdkafka's range.
-    let is_of_librdkafka = |text: &str| matches!(text.trim().parse(), Ok(-1..=12));
+    // A topic's levels have the same names and ranges.
     for key in ["compression.gzip.level", "compression.lz4.level", "compression.zstd.level"] {
-        if let Some(level) = properties.get(key).filter(|it| !is_of_librdkafka(it)) {
+        if let Some(level) = properties.get(key) {
             ottla_config::topic::validate(key, level)
                 .map_err(|error| ClientError::Config(error.to_string()))?;
         }
@@ -289,12 +288,7 @@ fn codec(properties: &ClientProperties) -> Result<Codec, ClientError> {
     let id = names.iter().position(|it| *it == name).unwrap_or_default();
     let codec = Codec::with_default_level(Compression::ALL[id]);
     let level = properties.number(&format!("compression.{name}.level"))?;
-    let level = match (codec.compression, level) {
-        (_, None) | (Compression::Lz4, Some(-1 | 0)) => codec.level,
-        (Compression::Gzip, Some(10..)) => 9,
-        (_, Some(level)) => level,
-    };
-    Ok(Codec { level, ..codec })
+    Ok(Codec { level: level.unwrap_or(codec.level), ..codec })
 }
 
 #[cfg(test)]
@@ -304,8 +298,8 @@ mod tests {
     #[test]
     fn a_compression_level_must_be_in_the_range_of_its_codec() {
         for (name, valid, invalid) in [
-            ("gzip", [0, 9], [-2, 13]),
-            ("lz4", [1, 17], [-2, 18]),
+            ("gzip", [1, 9], [-2, 10]),
+            ("lz4", [1, 17], [0, 18]),
             ("zstd", [-131_072, 22], [-131_073, 23]),
         ] {
             let read = |level: i32| {
@@ -315,7 +309,6 @@ mod tests {
                 codec(&properties).map(|codec| codec.level).ok()
             };
             assert_eq!((valid.map(read), invalid.map(read)), (valid.map(Some), [None; 2]));
-            assert!((-1..=12).all(|level| read(level).is_some()), "librdkafka took these");
         }
     }
 
