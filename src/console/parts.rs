@@ -52,7 +52,6 @@ pub enum FindingKind {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
     pub severity: Severity,
-    #[serde(default)]
     pub kind: FindingKind,
     pub fact: String,
     /// What to do about it.

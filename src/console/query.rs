@@ -65,6 +65,10 @@ impl QueryRoute {
         Self { name: Q::NAME, purpose: Purpose::Change, answer: answer_change::<Q> }
     }
 
+    pub const fn named(self, name: &'static str) -> Self {
+        Self { name, ..self }
+    }
+
     fn find(name: &str) -> Option<&'static Self> {
         QUERIES.iter().copied().flatten().find(|route| route.name == name)
     }

@@ -227,10 +227,10 @@ impl Visit {
         let json = answers.pop().flatten().ok_or_else(|| {
             PageError::unavailable(format!("Node {id} did not answer. Check that it runs."))
         })?;
-        // Release 0.3 answers with nothing in both cases.
+        // The answer is empty if the node does not take this one for a broker of its cluster.
         serde_json::from_slice(&json).unwrap_or_else(|_| {
             Err(PageError::unavailable(format!(
-                "Node {id} cannot do this: it runs another release, or its console is off. Use its own console, or finish the upgrade."
+                "Node {id} refused to answer. Use its own console."
             )))
         })
     }

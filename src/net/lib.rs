@@ -88,8 +88,7 @@ pub use sasl::SaslSettings;
 pub use sendfile_seats::SendfileSeats;
 pub use validation::{ValidatedRequest, validate_frame};
 
-/// Why a listener without TLS closes a connection that has it. The console of release 0.3.0
-/// recognizes these words.
+/// Why a listener without TLS closes a connection that has it.
 const UNEXPECTED_TLS: &str = "the client speaks TLS, but this listener does not";
 
 /// The listener that received a request. Its name selects the endpoints in responses.

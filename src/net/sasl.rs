@@ -83,7 +83,6 @@ impl LoginRejection {
         Self { failure: Some(ConnectionFailure::Login), reason, response: None, is_delayed: false }
     }
 
-    /// `reason` begins with "TLS", by which the console of release 0.3.0 recognizes the failure.
     pub fn of_tls(reason: String) -> Self {
         Self { failure: Some(ConnectionFailure::Tls), ..Self::at_once(reason) }
     }

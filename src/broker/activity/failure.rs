@@ -26,7 +26,6 @@ pub struct Failure {
     pub subject: Option<Subject>,
     pub partition: Option<i32>,
     pub cause: Cause,
-    /// This is no part of `kind`, because release 0.3.0 refuses a report with a kind that it does not know.
     pub security_fault: Option<SecurityFault>,
 }
 

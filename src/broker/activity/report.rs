@@ -74,15 +74,12 @@ pub struct ErrorEntry {
     pub count: u64,
     pub first_ms: i64,
     pub last_ms: i64,
-    /// Release 0.3.0 reports none.
-    pub streak: Option<Streak>,
+    pub streak: Streak,
     /// Whether a like request has succeeded since the last of them.
-    #[serde(default)]
     pub is_overcome: bool,
     /// The number of the client's connection that got the last of them, while that is open.
     pub connection: Option<u64>,
     /// Whether its topic existed at some time when the client named it.
-    #[serde(default)]
     pub has_found_topic: bool,
 }
 

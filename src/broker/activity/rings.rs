@@ -187,7 +187,7 @@ impl Rings {
             count: 1,
             first_ms: now_ms,
             last_ms: now_ms,
-            streak: Some(Streak::new(now_ms)),
+            streak: Streak::new(now_ms),
             is_overcome: false,
             connection: Some(member.connection),
             has_found_topic,
@@ -207,7 +207,7 @@ impl Rings {
                 error.has_found_topic |= earlier.has_found_topic;
                 // Any other error does harm each time, also between successes.
                 if !(earlier.is_overcome && earlier.is_routine()) {
-                    error.streak = earlier.streak.map(|it| it.with_error(now_ms));
+                    error.streak = earlier.streak.with_error(now_ms);
                 }
             }
             None => self.make_room_for_error(member.number, now_ms),
@@ -241,10 +241,8 @@ impl Rings {
         if has_share || self.errors.len() >= ERRORS_MAX {
             let candidates =
                 self.errors.iter().enumerate().filter(|(_, it)| !has_share || it.0 == number);
-            let matters = |it: &ErrorEntry| {
-                !it.is_routine()
-                    || it.streak.is_some_and(|streak| streak.lasting_ms(now_ms).is_some())
-            };
+            let matters =
+                |it: &ErrorEntry| !it.is_routine() || it.streak.lasting_ms(now_ms).is_some();
             let position = candidates.min_by_key(|(_, it)| matters(&it.1)).map_or(0, |it| it.0);
             self.errors.remove(position);
         }

@@ -128,7 +128,7 @@ fn lasts(code: ErrorCode, seconds: &[i64], topic: &str, now: i64) -> bool {
         rings.add_error(&mut member, Some(0), failure(code, 0), second * 1000);
         rings.add_success(&member, 0, Some(&[Subject::Topic(topic.into())]), second * 1000);
     }
-    report_of(&rings, "app").errors[0].streak.unwrap().lasting_ms(now * 1000).is_some()
+    report_of(&rings, "app").errors[0].streak.lasting_ms(now * 1000).is_some()
 }
 
 #[test]

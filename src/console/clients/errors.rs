@@ -164,7 +164,7 @@ fn lasting_ms(entry: &ErrorEntry, now_ms: i64) -> Option<i64> {
     match entry.class() {
         ErrorClass::Answer => None,
         ErrorClass::Routine if entry.is_overcome => None,
-        _ => entry.streak?.lasting_ms(now_ms),
+        _ => entry.streak.lasting_ms(now_ms),
     }
 }
 
@@ -177,12 +177,7 @@ fn is_obstacle(entry: &ErrorEntry) -> bool {
     if lacks_topic(entry) && entry.connection.is_some() && !entry.has_found_topic {
         return true;
     }
-    let is_final = match entry.class() {
-        ErrorClass::Answer | ErrorClass::Routine => false,
-        // Release 0.3.0 does not tell whether an error keeps coming.
-        ErrorClass::Retriable => entry.streak.is_none(),
-        ErrorClass::Final => true,
-    };
+    let is_final = entry.class() == ErrorClass::Final;
     // The user of an admin tool has seen its error, and anybody may ask once for a topic.
     let is_unattended = match entry.api_key.and_then(|it| ApiKey::try_from(it).ok()) {
         None | Some(ApiKey::SaslHandshake | ApiKey::SaslAuthenticate) => true,
@@ -457,6 +452,7 @@ mod tests {
         let count = 1 + last_ms / 1000;
         let entry = json!({
             "api_key": api as i16, "count": count, "first_ms": 0, "last_ms": last_ms,
+            "is_overcome": false, "has_found_topic": false,
             "failure": {"kind": {"Code": code}, "cause": "Unknown"},
             "streak": {"first_ms": 0, "last_attempt_ms": last_ms, "attempts": count, "longest_pause_ms": 1000},
         });

@@ -146,9 +146,10 @@ fn follow(visit: &Visit, view: &mut View<'_>) -> PageResult<(Step, Option<&'stat
             Some("The topic was deleted and created again. The rows below are from the old one.");
     }
     let mut step = view.take_step(visit, ROWS_MAX)?;
-    let has_shrunk = step.positions.iter().any(|(partition, position)| {
-        position.high_watermark.is_some_and(|end| Some(end) < view.after.get(*partition))
-    });
+    let has_shrunk = step
+        .positions
+        .iter()
+        .any(|(partition, position)| Some(position.high_watermark) < view.after.get(*partition));
     if has_shrunk {
         view.after.clear();
         restart = Some("The topic's offsets went back. The rows below are from before that.");

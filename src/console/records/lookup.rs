@@ -24,8 +24,8 @@ pub struct RecordQuery {
     topic: String,
     partition: i32,
     offset: Offset,
-    /// What the asking node has reserved memory for. Release 0.3 lacks it.
-    bytes_max: Option<usize>,
+    /// What the asking node has reserved memory for.
+    bytes_max: usize,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -35,7 +35,6 @@ pub struct Origin {
     pub is_append_time: bool,
     pub compression: String,
     pub producer_id: i64,
-    #[serde(default)]
     memory_bytes: usize,
 }
 
@@ -54,7 +53,7 @@ impl Query for RecordQuery {
     fn answer(&self, visit: &Visit) -> PageResult<Self::Answer> {
         Memory::lend(visit, |memory| {
             let StoredRecord { record, origin, mut charge } = self.read(visit, memory)?;
-            if self.bytes_max.is_some_and(|it| it < origin.memory_bytes) {
+            if self.bytes_max < origin.memory_bytes {
                 return Ok((Blob::default(), origin));
             }
             charge.add((Blob::MEMORY_FACTOR - 1) * origin.memory_bytes)?;
@@ -113,12 +112,12 @@ pub fn read(visit: &Visit, memory: &Memory) -> PageResult<StoredRecord> {
     let query =
         |bytes_max| RecordQuery { topic: topic.name.to_string(), partition, offset, bytes_max };
     if leader == visit.broker().id {
-        return query(None).read(visit, memory);
+        return query(usize::MAX).read(visit, memory);
     }
     let mut charge = memory.charge(0)?;
     let mut ask = |bytes_max: usize| {
         charge.resize(bytes_max.saturating_mul(Blob::MEMORY_FACTOR))?;
-        visit.ask(leader, &query(Some(bytes_max)))
+        visit.ask(leader, &query(bytes_max))
     };
     let (copy, origin) = match ask(USUAL_BYTES_MAX)? {
         (copy, origin) if copy.0.is_empty() => ask(origin.memory_bytes)?,

@@ -69,7 +69,8 @@ pub const ROUTES: &[Route] = &[
 ];
 pub const QUERIES: &[QueryRoute] = &[
     QueryRoute::of::<step::StepQuery>(),
-    QueryRoute::of::<step::ExtendedStepQuery>(),
+    // A node of 0.5.0 sends a step with options under this name.
+    QueryRoute::of::<step::StepQuery>().named("records-2"),
     QueryRoute::of::<export::ExportQuery>(),
     QueryRoute::of::<lookup::RecordQuery>(),
     QueryRoute::change::<produce::SendQuery>(),

@@ -37,7 +37,6 @@ pub struct SendQuery {
     value: Option<Blob>,
     headers: Vec<(Blob, Option<Blob>)>,
     /// That of the original, as its page names it.
-    #[serde(default)]
     compression: String,
 }
 

@@ -34,21 +34,15 @@ pub struct StepQuery {
     pub format: Format,
     pub shows_markers: bool,
     pub limit: usize,
-    #[serde(default)]
     pub options: StepOptions,
 }
 
-/// What nodes of release 0.3 would ignore.
-#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub struct StepOptions {
     pub filter: String,
     pub order: Order,
     pub seeks_all_late_records: bool,
 }
-
-/// A step with [`StepOptions`], under a name that only those nodes know which heed them.
-#[derive(Serialize, Deserialize)]
-pub struct ExtendedStepQuery(StepQuery);
 
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Span {
@@ -56,7 +50,6 @@ pub struct Span {
     pub leader: i32,
     pub offsets: Range<Offset>,
     /// Whether reading forward must begin at the first of `offsets`, and not just where the log does.
-    #[serde(default)]
     pub has_fixed_start: bool,
 }
 
@@ -82,21 +75,19 @@ pub struct Step {
     pub bytes: usize,
     pub is_waiting: bool,
     /// Whether a leader had to wait before it knew its positions.
-    #[serde(default)]
     pub lacks_positions: bool,
-    /// See [`Work::postponed_rank`]. Release 0.3 lacks it.
+    /// See [`Work::postponed_rank`].
     pub postponed_rank: Option<i64>,
 }
 
 #[derive(Serialize, Deserialize)]
 pub struct Position {
     pub unread: Range<Offset>,
-    /// The start of what was unread before the step. Release 0.3 lacks it.
-    pub start: Option<Offset>,
+    /// The start of what was unread before the step.
+    pub start: Offset,
     /// The end of the same.
     pub end: Offset,
-    /// Release 0.3 lacks it.
-    pub high_watermark: Option<Offset>,
+    pub high_watermark: Offset,
 }
 
 impl Query for StepQuery {
@@ -108,37 +99,20 @@ impl Query for StepQuery {
     }
 }
 
-impl Query for ExtendedStepQuery {
-    const NAME: &'static str = "records-2";
-    type Answer = Step;
-
-    fn answer(&self, visit: &Visit) -> PageResult<Step> {
-        self.0.answer(visit)
-    }
-}
-
 impl StepQuery {
     pub fn ask_leaders(&self, visit: &Visit) -> Step {
-        if self.options == StepOptions::default() {
-            self.gather(visit, self)
-        } else {
-            self.gather(visit, &ExtendedStepQuery(self.clone()))
-        }
-    }
-
-    fn gather(&self, visit: &Visit, query: &impl Query<Answer = Step>) -> Step {
         let mut leaders = self.spans.iter().map(|it| BrokerId(it.leader)).into_btree_set();
         let answers = match leaders.first() {
             None => Vec::new(),
             Some(&id) if leaders.len() == 1 => {
-                Vec::from_iter(visit.ask(id, query).map(|step| (id, step)))
+                Vec::from_iter(visit.ask(id, self).map(|step| (id, step)))
             }
-            Some(_) => visit.ask_all(query).by_node,
+            Some(_) => visit.ask_all(self).by_node,
         };
         leaders.retain(|id| answers.iter().all(|it| it.0 != *id));
         let parts = answers.into_iter().map(|it| it.1).collect();
         let mut step = Step::merge(parts, self.limit, self.options.order);
-        step.problems.extend(leaders.iter().map(|id| format!("Node {id} did not answer, so the records of its partitions are missing. Check that it runs this release, and has its console on.")));
+        step.problems.extend(leaders.iter().map(|id| format!("Node {id} did not answer, so the records of its partitions are missing. Check that it runs, and has its console on.")));
         step
     }
 
@@ -237,12 +211,7 @@ impl StepQuery {
                     span.partition
                 ));
             }
-            let position = Position {
-                unread: start..end,
-                start: Some(start),
-                end,
-                high_watermark: Some(high_watermark),
-            };
+            let position = Position { unread: start..end, start, end, high_watermark };
             step.positions.insert(span.partition, position);
             let timestamp = match self.options.order {
                 Order::NewestFirst => source.newest_timestamp(span.partition).unwrap_or(i64::MAX),
@@ -314,7 +283,7 @@ impl Step {
 
     /// The offsets that were left before the step.
     pub fn total_count(&self) -> i64 {
-        self.count(|it| it.start.unwrap_or(it.unread.start)..it.end)
+        self.count(|it| it.start..it.end)
     }
 
     fn count(&self, offsets: fn(&Position) -> Range<Offset>) -> i64 {

@@ -109,7 +109,7 @@ impl<'a> View<'a> {
 
     /// Refuses a number that is no offset of the partitions in `step`, and could be a time.
     fn check_offsets(&self, step: &Step) -> PageResult<()> {
-        let ends = step.positions.values().map(|it| it.high_watermark.unwrap_or(it.end));
+        let ends = step.positions.values().map(|it| it.high_watermark);
         let Some(end) = ends.max() else { return Ok(()) };
         ["from", "to"].iter().try_for_each(|name| check_offset(self.params.get(name).trim(), end))
     }
