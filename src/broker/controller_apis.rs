@@ -9,6 +9,7 @@ use super::{RequestCounters, Role};
 use ottla_base::common::BrokerId;
 use ottla_base::env::{Clock, Env, Headroom};
 use ottla_base::machine::SubmitError;
+use ottla_cluster::ReleaseCheck;
 use ottla_config::BrokerConfig;
 use ottla_controller::{ControllerHandle, ControllerRequest};
 use ottla_metadata::{Endpoint, Publisher};
@@ -40,6 +41,7 @@ pub struct ControllerApis {
     pub request_counters: Arc<RequestCounters>,
     pub quotas: Arc<ClientQuotas>,
     pub headroom: Headroom,
+    pub releases: ReleaseCheck,
 }
 
 impl ControllerApis {

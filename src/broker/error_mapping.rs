@@ -274,6 +274,7 @@ pub fn controller_code(error: &ControllerError) -> ErrorCode {
         ControllerError::Broker(error) => match error {
             BrokerRequestError::DuplicateRegistration => ErrorCode::DuplicateBrokerRegistration,
             BrokerRequestError::UnsupportedFeature { .. }
+            | BrokerRequestError::OldRelease(_)
             | BrokerRequestError::MetadataVersionTooOld(_) => ErrorCode::UnsupportedVersion,
             BrokerRequestError::StaleEpoch { .. } | BrokerRequestError::NotRegistered(_) => {
                 ErrorCode::StaleBrokerEpoch
@@ -324,7 +325,6 @@ fn security_code(error: &SecurityError) -> ErrorCode {
         },
         SecurityError::Quota(_) => ErrorCode::InvalidRequest,
         SecurityError::TooLarge | SecurityError::NoMemory => ErrorCode::PolicyViolation,
-        SecurityError::OldNode { .. } => ErrorCode::UnsupportedVersion,
         SecurityError::InProgress => ErrorCode::RequestTimedOut,
     }
 }

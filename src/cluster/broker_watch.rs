@@ -55,16 +55,20 @@ pub async fn watch_brokers(
     }
 }
 
-struct Route {
-    address: String,
-    connector: PeerConnector,
-    can_log_in: bool,
+pub(super) struct Route {
+    pub address: String,
+    pub connector: PeerConnector,
+    pub can_log_in: bool,
 }
 
 /// A node that is only a controller need not know which listener the brokers use among themselves,
 /// nor have a login for it. A bare socket shows just as well whether the port is open, but the broker
 /// closes it when the time for a login is over.
-fn route_to(broker: &BrokerRegistration, listener: &str, own: &PeerConnector) -> Option<Route> {
+pub(super) fn route_to(
+    broker: &BrokerRegistration,
+    listener: &str,
+    own: &PeerConnector,
+) -> Option<Route> {
     let named = broker.endpoints.iter().find(|endpoint| *endpoint.name == *listener);
     let endpoint = named.or(broker.endpoints.first())?;
     let has_login = named.is_some() && endpoint.security_protocol == own.protocol() as i16;

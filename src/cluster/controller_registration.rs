@@ -10,8 +10,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Registers once the metadata version allows it, and again if an operator unregisters this running
 /// controller, since no feature can change while a voter is unregistered. A node that `is_combined`
-/// waits until there is a second voter, so that a single node's metadata log stays one that earlier
-/// releases read.
+/// waits until there is a second voter, which saves a single node a write at each start.
 pub async fn register_controller(
     controller: ControllerClient,
     registration: RegisterControllerParams,

@@ -15,6 +15,7 @@
 //! - `health_reporter.rs`: its stalled disks and unreachable leaders, so that a leader gives way.
 //!   `disk_survey.rs`: how full its directories are, for the balancer.
 //! - `broker_watch.rs`: how a controller notices that a broker's process is gone.
+//! - `release_check.rs`: how a node notices that a running broker's release is too old.
 //! - `raft_transport.rs`: carries the quorum's messages in Kafka frames.
 //!
 //! # Invariants
@@ -38,6 +39,7 @@ mod metadata_stall;
 mod observer;
 mod producer_ids;
 mod raft_transport;
+mod release_check;
 mod replica_fetcher;
 mod requests;
 
@@ -55,6 +57,7 @@ pub use log_reporter::LogReporter;
 pub use observer::{MetadataObserver, discover_cluster_id};
 pub use producer_ids::ProducerIdAllocator;
 pub use raft_transport::RaftTransport;
+pub use release_check::ReleaseCheck;
 pub use replica_fetcher::ReplicaFetchers;
 
 /// The longest pause before a controller is asked again, which a failover takes longer at worst.
@@ -69,6 +72,12 @@ fn describe_code(code: ErrorCode) -> String {
         // A leader denies a follower's Fetch for each topic.
         ErrorCode::ClusterAuthorizationFailed | ErrorCode::TopicAuthorizationFailed => {
             format!("{}: {NO_CLUSTER_ACTION}", code.name())
+        }
+        ErrorCode::UnsupportedVersion => {
+            format!(
+                "{}: compare the releases of the two nodes, and see the other's log",
+                code.name()
+            )
         }
         _ => code.name().to_owned(),
     }

@@ -145,7 +145,6 @@ impl BrokerLifecycle {
                 metadata_offset,
                 wants_fence: is_stalled || phase == BrokerPhase::Fencing,
                 wants_shutdown: phase != BrokerPhase::Running,
-                reports_logs: true,
             };
             let deadline = started + self.interval.max(HEARTBEAT_TIMEOUT_MIN);
             let result = self.controller.submit(request, deadline).await;

@@ -11,8 +11,6 @@ use ottla_metadata::{LOST_DIRECTORY_ID, LogCompleteness, LogReport, PartitionReg
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum LogAnswer<'a> {
     Reported(&'a LogReport),
-    /// The broker is up, and of a release that does not report.
-    Unknown,
     /// The broker counts as up, so its report or its fencing is due.
     Pending,
     /// The broker is down, or the replica's directory is offline.
@@ -47,7 +45,7 @@ impl<'a> LogSurvey<'a> {
     /// The replica that can lead without anybody's consent, because no disk is known to have more.
     /// If all last members are damaged, the rest may be on a volume that is not mounted.
     pub fn safe_leader(&self) -> Option<BrokerId> {
-        let has_whole_member = self.first_whole().is_some_and(|(id, _)| self.is_last_member(id));
+        let has_whole_member = self.first_whole().is_some_and(|id| self.is_last_member(id));
         let is_safe = has_whole_member && !self.has_pending() && self.missing().is_empty();
         self.best().filter(|_| is_safe).or_else(|| self.sole_original())
     }
@@ -98,7 +96,7 @@ impl<'a> LogSurvey<'a> {
         let committed = self.reports().map(|(_, log)| log.high_watermark).max();
         let has_loss = self.best_report().map(|(_, log)| log.end_offset) < committed;
         let may_have_more = |id: BrokerId, answer: LogAnswer<'_>| match answer {
-            LogAnswer::Reported(_) | LogAnswer::Unknown => false,
+            LogAnswer::Reported(_) => false,
             LogAnswer::Pending => true,
             LogAnswer::Absent { was_recent } => {
                 let is_member = self.partition.is_electable(id) || self.is_last_member(id);
@@ -108,14 +106,9 @@ impl<'a> LogSurvey<'a> {
         self.answers.iter().filter(|it| may_have_more(it.0, it.1)).map(|it| it.0).collect()
     }
 
-    /// The most complete log among those that have answered. A log of an old release cannot be
-    /// compared, and wins where it would have under that release.
+    /// The most complete log among those that have answered.
     pub fn best(&self) -> Option<BrokerId> {
-        if let Some((id, LogAnswer::Unknown)) = self.first_whole() {
-            return Some(id);
-        }
-        let unknown = || self.answers.iter().find(|it| it.1 == LogAnswer::Unknown).map(|it| it.0);
-        self.best_report().map(|(id, _)| id).or_else(unknown)
+        self.best_report().map(|(id, _)| id)
     }
 
     /// Another replica beats the last members only if it has all that the best of them has.
@@ -139,11 +132,9 @@ impl<'a> LogSurvey<'a> {
     }
 
     /// The first replica that is up and not damaged.
-    fn first_whole(&self) -> Option<(BrokerId, LogAnswer<'a>)> {
-        self.answers.iter().copied().find(|(id, answer)| {
-            matches!(answer, LogAnswer::Reported(_) | LogAnswer::Unknown)
-                && self.partition.replica_directory(*id) != LOST_DIRECTORY_ID
-        })
+    fn first_whole(&self) -> Option<BrokerId> {
+        let mut ids = self.reports().map(|(id, _)| id);
+        ids.find(|id| self.partition.replica_directory(*id) != LOST_DIRECTORY_ID)
     }
 
     fn is_last_member(&self, id: BrokerId) -> bool {

@@ -9,7 +9,8 @@ use ottla_base::machine::{AppendMode, JournalBatch, Record};
 use ottla_config::BrokerConfig;
 use ottla_metadata::{
     BACKUP_FEATURE, BrokerRegistration, ConfigResourceType, FeatureRange, MIRROR_FEATURE,
-    REMOTE_FEATURE, REPLICATION_FEATURE, SECURITY_FEATURE, STREAMS_FEATURE, TXN_FEATURE,
+    RELEASE_FEATURE, REMOTE_FEATURE, REPLICATION_FEATURE, SECURITY_FEATURE, STREAMS_FEATURE,
+    TXN_FEATURE,
 };
 use ottla_protocol::records::metadata::{ConfigRecord, FeatureLevelRecord, MetadataRecord};
 
@@ -77,8 +78,13 @@ pub const FEATURES: &[SupportedFeature] = &[
 pub fn supported_features(config: &BrokerConfig) -> Vec<FeatureRange> {
     let usable =
         FEATURES.iter().filter(|it| it.name != REMOTE_FEATURE || config.remote.url.is_some());
-    let backup = FeatureRange { name: BACKUP_FEATURE.into(), min: 0, max: 0 };
-    usable.map(SupportedFeature::range).chain(config.remote.backup.then_some(backup)).collect()
+    let without_level = |name: &str| FeatureRange { name: name.into(), min: 0, max: 0 };
+    let mut features: Vec<_> = usable.map(SupportedFeature::range).collect();
+    features.push(without_level(RELEASE_FEATURE));
+    if config.remote.backup {
+        features.push(without_level(BACKUP_FEATURE));
+    }
+    features
 }
 
 /// Finalized levels, keyed by the names in [`FEATURES`]. A missing feature is at level 0.

@@ -387,11 +387,9 @@ impl<'a> LeaderElection<'a> {
                     || !broker.is_active() && logs.may_have_failed_with(id, change);
                 return Some(LogAnswer::Absent { was_recent });
             }
-            let is_old = logs.is_old_broker(id) && self.soft.sessions.has_heard_from(id);
             // While the report and the directory disagree on damage, one of them is out of date.
             Some(match log.filter(|log| log.is_damaged == is_lost) {
                 Some(log) => LogAnswer::Reported(log),
-                None if is_old => LogAnswer::Unknown,
                 None => LogAnswer::Pending,
             })
         })

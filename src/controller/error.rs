@@ -1,9 +1,10 @@
 //! The controller's errors. Clients display the messages, so they match Kafka's.
 
 use ottla_base::common::{BrokerId, TopicName};
+use ottla_metadata::PREVIOUS_RELEASE;
 use ottla_security::quota::QuotaExceeded;
 
-const REPLICATION_DISABLED: &str = "Replication is not enabled. When all nodes are upgraded, run \
+const REPLICATION_DISABLED: &str = "Replication is not enabled. To enable it, run \
     `kafka-features upgrade --feature ottla.replication.version=1`.";
 
 /// Why the controller rejected a request or one of its items. Each variant names its Kafka error
@@ -78,18 +79,12 @@ pub enum MirrorError {
     Open,
     #[error("The topic is a mirror of the cluster {0}.")]
     OtherSource(std::sync::Arc<str>),
-    #[error("A tiered topic can be closed only when all nodes have release 0.5.0 or later.")]
-    Tiered,
     #[error("An internal topic cannot be mirrored.")]
     Internal,
     #[error("The source's cluster id, topic id or leader epoch is out of range.")]
     OutOfRange,
     #[error("The target has {0} partitions, which is more than the source has.")]
     MorePartitions(i32),
-    #[error("An earlier copy is still in the remote store. Try again in ten minutes.")]
-    Unpurged,
-    #[error("{role} {id} runs a release without mirrors. Upgrade or unregister it first.")]
-    OldNode { role: &'static str, id: i32 },
 }
 
 /// Why an election or a reassignment of one partition was rejected.
@@ -314,6 +309,24 @@ pub enum InvalidRequestError {
     UnknownElectionType(i8),
 }
 
+/// A node is too old to be in one cluster with this one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "node {id} runs a release before {PREVIOUS_RELEASE}, which cannot be in one cluster with this \
+     one; stop all such nodes before you start an upgraded one, or upgrade to {PREVIOUS_RELEASE} first"
+)]
+pub struct OldReleaseError {
+    pub id: BrokerId,
+}
+
+impl OldReleaseError {
+    /// Logs why the active controller refuses the node, whose response has room only for a code.
+    pub fn into_refusal(self) -> ControllerError {
+        tracing::error!(error = %self, "refusing a node");
+        BrokerRequestError::OldRelease(self).into()
+    }
+}
+
 /// An invalid registration of a broker or a controller.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RegistrationError {
@@ -364,7 +377,7 @@ pub enum FeatureUpdateError {
          not supported in this version."
     )]
     UnsafeDowngrade { from: i16, to: i16 },
-    #[error("{role} {id} has no ottla.remote.url, or is of a release without tiered storage.")]
+    #[error("{role} {id} has no ottla.remote.url.")]
     NoRemoteStore { role: &'static str, id: i32 },
 }
 
@@ -417,6 +430,9 @@ pub enum BrokerRequestError {
          {feature}. The broker wants a version between {min} and {max}, inclusive."
     )]
     UnsupportedFeature { feature: String, level: i16, min: i16, max: i16 },
+    /// UNSUPPORTED_VERSION: the operator must upgrade the node.
+    #[error(transparent)]
+    OldRelease(OldReleaseError),
     /// STALE_BROKER_EPOCH: the broker must register again.
     #[error("Expected broker epoch {expected}, but got broker epoch {actual}")]
     StaleEpoch { expected: i64, actual: i64 },

@@ -94,7 +94,7 @@ pub use cordon::supports_cordons;
 pub use create_topics::PARTITIONS_MAX;
 pub(crate) use error::PartitionCountError;
 pub use error::{
-    BrokerRequestError, ControllerError, InvalidConfigError, InvalidRequestError,
+    BrokerRequestError, ControllerError, InvalidConfigError, InvalidRequestError, OldReleaseError,
     PartitionRequestError, PlacementError,
 };
 pub use handle::{ControllerHandle, new_runtime};

@@ -21,8 +21,6 @@ pub const EPOCH_MARGIN: i32 = 1_000;
 pub(super) struct LogReports {
     /// Each with the broker epoch of its sender.
     by_replica: BTreeMap<(TopicId, i32, BrokerId), (i64, LogReport)>,
-    /// The brokers whose latest heartbeat was of a release that sends no reports.
-    old_brokers: BTreeSet<BrokerId>,
     departures: BTreeMap<BrokerId, Departure>,
     /// The offset of the departure at which each replica last left its ISR or its ELR.
     exits: BTreeMap<(TopicId, i32, BrokerId), Offset>,
@@ -50,10 +48,6 @@ impl LogReports {
         is_current.then_some(log)
     }
 
-    pub fn is_old_broker(&self, id: BrokerId) -> bool {
-        self.old_brokers.contains(&id)
-    }
-
     pub fn note_departure(&mut self, image: &Image, id: BrokerId, offset: Offset) {
         for (topic, index, partition) in image.topics().partitions() {
             if partition.replicas.len() > 1 && partition.is_electable(id) {
@@ -64,10 +58,6 @@ impl LogReports {
     }
 
     pub fn note_heartbeat(&mut self, broker: &BrokerRegistration, request: &BrokerHeartbeatParams) {
-        match request.reports_logs {
-            true => self.old_brokers.remove(&broker.id),
-            false => self.old_brokers.insert(broker.id),
-        };
         for departure in self.departures.values_mut().filter(|_| broker.is_active()) {
             if (broker.epoch..=request.metadata_offset).contains(&departure.offset) {
                 departure.survivors.insert(broker.id);
@@ -94,7 +84,6 @@ impl LogReports {
             partition.is_some_and(|partition| partition.leader_epoch == log.leader_epoch)
         });
         self.exits.retain(|(topic_id, _, _), _| image.topics().by_id(*topic_id).is_some());
-        self.old_brokers.retain(|id| image.broker(*id).is_some());
         self.departures.retain(|id, _| image.broker(*id).is_some());
     }
 }

@@ -17,7 +17,6 @@ use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::placement::{self, ReplicaPlacer};
 use super::restore_topics::first_epoch;
 use super::topic_name::{Collisions, check_topic_name};
-use super::update_features::find_node_without;
 use ottla_base::common::{LeaderEpoch, TopicId};
 use ottla_metadata::{
     Image, METADATA_TOPIC, METADATA_TOPIC_ID, MIRROR_FEATURE, PartitionRegistration, TopicImage,
@@ -75,7 +74,7 @@ impl ControllerRequest for MirrorTopicsParams {
         soft: &mut ControllerSoftState,
         cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
-        if let Err(error) = self.validate(image, cx) {
+        if let Err(error) = self.validate() {
             return ControllerResult::from_error(error);
         }
         let collisions = Collisions::find(
@@ -109,10 +108,7 @@ impl ControllerRequest for MirrorTopicsParams {
 }
 
 impl MirrorTopicsParams {
-    fn validate(&self, image: &Image, cx: &ControllerContext<'_>) -> Result<(), ControllerError> {
-        if let Some((role, id)) = find_node_without(image, MIRROR_FEATURE, cx) {
-            return Err(MirrorError::OldNode { role, id }.into());
-        }
+    fn validate(&self) -> Result<(), ControllerError> {
         if self.source_cluster_id.len() > CLUSTER_ID_BYTES_MAX {
             return Err(MirrorError::OutOfRange.into());
         }
@@ -195,9 +191,6 @@ impl Planner<'_> {
             }
             Some(_) => Ok(()),
             None if self.request.change != MirrorChange::Close => Err(MirrorError::Open.into()),
-            None if self.image.is_tiered(&topic.name) && !self.image.uploads_mirrors() => {
-                Err(MirrorError::Tiered.into())
-            }
             None if topic.partitions.len() > source.partitions.len() => {
                 Err(MirrorError::MorePartitions(topic.partition_count()).into())
             }
@@ -223,13 +216,8 @@ impl Planner<'_> {
         if let Some(other) = self.image.topics().by_id(id) {
             return Err(ControllerError::TopicExists(other.name.clone()));
         }
-        let folder_id = match self.image.uploads_mirrors() {
-            true => self.placer.random.uuid(),
-            false if self.image.remote().deleted_topics.contains(&id) => {
-                return Err(MirrorError::Unpurged.into());
-            }
-            false => Uuid::nil(),
-        };
+        // An earlier copy with the same id may still have its folder in the bucket.
+        let folder_id = self.placer.random.uuid();
         let mirror = self.closed_mirror(self.image.end_offset);
         let factor = match source.replication_factor {
             ..=0 => self.cx.inputs.default_replication_factor,

@@ -7,7 +7,9 @@ use uuid::Uuid;
 use super::bootstrap::METADATA_FEATURE;
 use super::brokers::{ChangeBatch, ControllerSoftState, fence_record};
 use super::election::LeaderElection;
-use super::error::{BrokerRequestError, ControllerError, InvalidRequestError, RegistrationError};
+use super::error::{
+    BrokerRequestError, ControllerError, InvalidRequestError, OldReleaseError, RegistrationError,
+};
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::placement::is_active;
 use super::request::{
@@ -18,6 +20,7 @@ use super::update_features::enable_replication;
 use ottla_base::common::{BrokerId, IntoBTree, TopicId, TopicPartition, format_uuid};
 use ottla_metadata::{
     AUTOMATIC_FEATURES, BrokerRegistration, ControllerRegistration, Endpoint, FeatureRange, Image,
+    PREVIOUS_RELEASE, Release,
 };
 use ottla_protocol::records::metadata::{MetadataRecord, UnregisterControllerRecord};
 
@@ -116,7 +119,7 @@ impl ControllerRequest for RegisterBrokerParams {
             response = Err(BrokerRequestError::RegistrationInProgress.into());
         }
         if previous.is_none() {
-            records.extend(enable_replication(&after, cx));
+            records.extend(enable_replication(&after));
         }
         ControllerResult { records, response }
     }
@@ -219,6 +222,7 @@ impl RegisterBrokerParams {
         if !self.features.iter().any(|range| *range.name == *METADATA_FEATURE) {
             return Err(RegistrationError::NoMetadataVersion.into());
         }
+        check_release(self.id, &self.features)?;
         Ok(check_features(image, &self.features)?)
     }
 
@@ -242,6 +246,13 @@ impl RegisterBrokerParams {
         }
         Ok(())
     }
+}
+
+fn check_release(id: BrokerId, features: &[FeatureRange]) -> Result<(), ControllerError> {
+    if Release::latest_with(features) < PREVIOUS_RELEASE {
+        return Err(OldReleaseError { id }.into_refusal());
+    }
+    Ok(())
 }
 
 /// Checks that a broker supports every feature at its finalized level, which is 0 for most names.
@@ -321,6 +332,9 @@ impl ControllerRequest for RegisterControllerParams {
         let checked = check_node(self.id, &self.endpoints, &self.features)
             .and_then(|()| check_count("registered controllers", count, CONTROLLERS_MAX));
         if let Err(error) = checked {
+            return ControllerResult::from_error(error);
+        }
+        if let Err(error) = check_release(self.id, &self.features) {
             return ControllerResult::from_error(error);
         }
         // Kafka checks no feature here, but without these a controller cannot read the log.

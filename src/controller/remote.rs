@@ -2,10 +2,10 @@
 
 use super::bootstrap::REMOTE_LEVEL_MAX;
 use super::brokers::ControllerSoftState;
-use super::error::{ControllerError, FeatureUpdateError};
+use super::error::{ControllerError, FeatureLevelError, FeatureUpdateError};
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::request::RenewRemoteTokenParams;
-use super::update_features::{check_support, find_node_without};
+use super::update_features::check_support;
 use ottla_metadata::{Image, REMOTE_FEATURE};
 use ottla_protocol::records::metadata::{FeatureLevelRecord, MetadataRecord, RemoteStateRecord};
 
@@ -26,16 +26,18 @@ impl ControllerRequest for RenewRemoteTokenParams {
             return ControllerResult::without_records(Ok(()));
         }
         let current = image.feature_level(REMOTE_FEATURE);
-        if let Some((role, id)) =
-            find_node_without(image, REMOTE_FEATURE, cx).filter(|_| current == 0)
+        if current == 0
+            && let Err(FeatureLevelError::NotSupported { role, id }) =
+                check_support(image, &[], REMOTE_FEATURE, 1, cx)
         {
             return ControllerResult::from_error(FeatureUpdateError::NoRemoteStore { role, id });
         }
-        let is_supported =
-            |level: &i16| check_support(image, &[], REMOTE_FEATURE, *level, cx).is_ok();
         let mut records = Vec::new();
-        if let Some(feature_level) = (current + 1..=REMOTE_LEVEL_MAX).rfind(is_supported) {
-            records.push(FeatureLevelRecord { name: REMOTE_FEATURE.into(), feature_level }.into());
+        // The previous release reads this format. A registration that says otherwise is left from
+        // before an upgrade, and its node cannot return as it was.
+        if current < REMOTE_LEVEL_MAX {
+            let (name, feature_level) = (REMOTE_FEATURE.into(), REMOTE_LEVEL_MAX);
+            records.push(FeatureLevelRecord { name, feature_level }.into());
         }
         let purged = self.purged_topics.iter().take(PURGED_TOPICS_MAX);
         records.push(MetadataRecord::from(RemoteStateRecord {

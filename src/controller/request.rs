@@ -187,8 +187,6 @@ pub struct BrokerHeartbeatParams {
     pub metadata_offset: i64,
     pub wants_fence: bool,
     pub wants_shutdown: bool,
-    /// Whether the broker sends [`ReportLogsParams`], which earlier releases do not.
-    pub reports_logs: bool,
 }
 
 /// Describes a broker's logs of partitions without a leader, and those that are newer than the

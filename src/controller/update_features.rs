@@ -169,31 +169,11 @@ pub(super) fn check_support(
     }
 }
 
-/// The record that enables replication as `image` gets its second broker, if all nodes support it.
-/// A cluster that had several brokers before keeps its way back until an operator gives that up.
-pub(super) fn enable_replication(
-    image: &Image,
-    cx: &ControllerContext<'_>,
-) -> Option<MetadataRecord> {
-    let is_due = image.brokers().count() == 2
-        && !image.has_replication()
-        && check_support(image, &[], REPLICATION_FEATURE, 1, cx).is_ok();
+/// The record that enables replication as `image` gets its second broker. A cluster that had several
+/// brokers before replication existed stays without it until an operator raises the level.
+pub(super) fn enable_replication(image: &Image) -> Option<MetadataRecord> {
+    let is_due = image.brokers().count() == 2 && !image.has_replication();
     is_due.then(|| FeatureLevelRecord { name: REPLICATION_FEATURE.into(), feature_level: 1 }.into())
-}
-
-/// The role and id of a registered node that does not support level 1 of Ottla's own `feature`.
-pub(super) fn find_node_without(
-    image: &Image,
-    feature: &str,
-    cx: &ControllerContext<'_>,
-) -> Option<(&'static str, i32)> {
-    match check_support(image, &[], feature, 1, cx) {
-        Err(
-            FeatureLevelError::NotSupported { role, id }
-            | FeatureLevelError::OutOfRange { role, id, .. },
-        ) => Some((role, id)),
-        _ => None,
-    }
 }
 
 fn invalid_level(feature: &str, level: i16, reason: FeatureLevelError) -> FeatureUpdateError {

@@ -419,8 +419,7 @@ pub const STREAMS_FEATURE: &str = "streams.version";
 /// The feature whose level selects the transaction protocol (KIP-890).
 pub const TXN_FEATURE: &str = "transaction.version";
 
-/// Ottla's own feature. At level 0 every partition has one replica, so that the nodes can go back
-/// to a release that does not replicate.
+/// Ottla's own feature. At level 0 every partition has one replica.
 pub const REPLICATION_FEATURE: &str = "ottla.replication.version";
 
 /// Ottla's own feature, which is finalized before the first ACL, SCRAM credential, delegation token

@@ -7,6 +7,7 @@
 //! - `security.rs`: all of the above for ACLs, SCRAM credentials, delegation tokens and quotas.
 //! - `delta.rs`: [`MetadataDelta`], the difference between two images.
 //! - `log_report.rs`: the [`LogReport`] of a replica, on which elections depend.
+//! - `release.rs`: the [`Release`] that a node runs, and the oldest that may run beside this one.
 //! - `remote.rs`: the cluster's claim to its remote store.
 //! - `schema_ids.rs`: the highest ids of the schema registry.
 //! - `publisher.rs`: the [`Publisher`], which applies committed records and notifies its
@@ -25,6 +26,7 @@ mod log_report;
 mod node_marks;
 mod publisher;
 mod record;
+mod release;
 mod remote;
 mod schema_ids;
 mod security;
@@ -45,6 +47,7 @@ pub use image::{
 pub use log_report::{LogCompleteness, LogReport};
 pub use node_marks::{MAINTENANCE_KEY, MARK_KEYS, NodeMarks, RETIRED_KEY, parse_node_ids};
 pub use publisher::{MetadataSubscriber, PublishError, Publisher};
+pub use release::{PREVIOUS_RELEASE, RELEASE_FEATURE, Release};
 pub use remote::{READ_ONLY_GENERATION, REMOTE_STORAGE_KEY, folder_id_of};
 pub use schema_ids::HIGHEST_SCHEMA_ID_KEY;
 pub use security::{acl_record, credential_record, is_understood, quota_record, token_record};

@@ -25,7 +25,7 @@ pub struct LogReport {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogCompleteness {
     Incomplete = -1,
-    /// The log is empty, or its broker is of a release that does not say.
+    /// The log is empty.
     Unknown = 0,
     Complete = 1,
 }

@@ -6,7 +6,7 @@ use imbl::OrdSet;
 use uuid::Uuid;
 
 use super::image::Image;
-use crate::{BACKUP_FEATURE, REMOTE_FEATURE};
+use crate::BACKUP_FEATURE;
 use ottla_base::common::{BrokerId, Offset, TopicId};
 use ottla_protocol::records::metadata::{MetadataRecord, RemoteStateRecord, TopicRecord};
 
@@ -15,7 +15,6 @@ pub const REMOTE_STORAGE_KEY: &str = "remote.storage.enable";
 /// Marks the metadata of a node that only reads a store, as with `--open`.
 pub const READ_ONLY_GENERATION: i64 = -1;
 const TOPICS_PER_RECORD_MAX: usize = 1_000;
-const MIRROR_UPLOADS_LEVEL: i16 = 2;
 
 /// The store belongs to this cluster while it has one of the two tokens.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -83,11 +82,6 @@ impl Image {
     /// The folders of the topics that exist.
     pub fn folder_ids(&self) -> BTreeSet<TopicId> {
         self.topics().iter().map(|it| it.folder_id).collect()
-    }
-
-    /// Whether all nodes upload closed mirrors, and cut the bucket together with them.
-    pub fn uploads_mirrors(&self) -> bool {
-        self.feature_level(REMOTE_FEATURE) >= MIRROR_UPLOADS_LEVEL
     }
 
     /// Whether the topics are those of another cluster's store, and cannot be changed.

@@ -12,6 +12,7 @@ use ottla_base::common::BrokerId;
 use ottla_base::env::{Env, Headroom, PauseSwitch};
 use ottla_base::telemetry::Metrics;
 use ottla_broker::RequestCounters;
+use ottla_cluster::ReleaseCheck;
 use ottla_config::BrokerConfig;
 use ottla_metadata::MetadataDelta;
 use ottla_net::{ClusterSize, ConnectionQuotas, MemoryPool, PendingLogins};
@@ -107,6 +108,10 @@ impl NodeContext {
             &self.env.net,
             self.budget,
         ));
+    }
+
+    pub fn release_check(&self) -> ReleaseCheck {
+        ReleaseCheck::new(&self.security.to_brokers, &self.config.listeners.inter_broker)
     }
 
     /// A subscriber that keeps the connection reserves in step with the registered nodes.

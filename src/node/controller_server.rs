@@ -152,6 +152,7 @@ impl PendingController {
             quorum,
             endpoints,
             request_counters: context.request_counters.clone(),
+            releases: context.release_check(),
         });
         #[cfg(any(test, feature = "testing"))]
         crate::testing::observe(
@@ -205,7 +206,7 @@ fn bootstrap_batches(
     own_broker: Option<&RegisterBrokerParams>,
 ) -> Vec<JournalBatch> {
     let min_isr = context.config.topic_defaults.min_insync_replicas;
-    // A single node leaves the level at 0, so that its log stays one that earlier releases read.
+    // As in Kafka, only a quorum that is found through bootstrap servers has level 1.
     let is_dynamic =
         own_broker.is_none() && context.config.node.controller_quorum_voters.is_empty();
     let first_records = |levels: FeatureLevels, credentials: &[_]| {

@@ -51,6 +51,8 @@ pub enum NodeError {
     Quorum(#[from] QuorumError),
     #[error("this version cannot read the cluster's metadata: {0}")]
     Metadata(#[from] PublishError),
+    #[error(transparent)]
+    OldRelease(#[from] ottla_controller::OldReleaseError),
     #[error("this broker cannot register: {0}")]
     Register(ControllerClientError),
     #[error(

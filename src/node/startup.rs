@@ -72,7 +72,10 @@ impl Startup {
         controller_dirs: Option<ControllerDirs>,
     ) -> Result<Servers, NodeError> {
         if let Some(dirs) = &controller_dirs {
-            check_remote_url(&self.context, &dirs.metadata.image())?;
+            let image = dirs.metadata.image();
+            check_remote_url(&self.context, &image)?;
+            // Once it is in the quorum, this node may be elected, and write what old nodes cannot read.
+            self.context.release_check().check_others(&image, self.context.id).await?;
         }
         check_start_from_bucket(&self.context, controller_dirs.as_ref())?;
         if controller_dirs.as_ref().is_some_and(|it| it.metadata.is_fresh())
@@ -183,6 +186,7 @@ impl Startup {
     /// Starts the broker on a `link` that has caught up.
     async fn start_broker(self, link: ControllerLink) -> Result<BrokerServer, NodeError> {
         let Self { context, log_dirs, .. } = self;
+        context.release_check().check_others(&link.applied_metadata.image(), context.id).await?;
         topics::share_min_isr(&context.config, &link.client).await?;
         let image = link.applied_metadata.image();
         check_features(&image)?;

@@ -143,7 +143,7 @@ pub(super) enum Response {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct HelloResponse {
     pub has_log: bool,
-    /// `None` without a log, before Raft runs, and from earlier releases.
+    /// `None` without a log, and before Raft runs.
     pub last_log_id: Option<LogId>,
     /// Whether the node leads with a lease. It is sent only with `last_log_id`.
     pub is_leader: bool,
@@ -163,7 +163,7 @@ pub(super) struct HelloResponse {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct HeartbeatResponse {
     pub has_promised: bool,
-    /// By how much the promise is longer than the shortest. Earlier releases do not say.
+    /// By how much the promise is longer than the shortest.
     pub promise_extension_ms: u32,
     /// Whether the follower has yet to learn of the leader's election or of its latest commit.
     pub needs_append: bool,

@@ -87,7 +87,7 @@ impl StoredLog {
             Ok(Message { sender, body: Response::Hello(hello), .. }) => match hello.last_log_id {
                 _ if hello.has_leader => PeerFinding::Working,
                 _ if !hello.has_log => PeerFinding::Empty,
-                None => PeerFinding::Unknown("it is starting, or an earlier release".to_owned()),
+                None => PeerFinding::Unknown("it is starting".to_owned()),
                 last if last > self.log.last_log_id() => PeerFinding::Newer,
                 Some(_) => PeerFinding::NoNewer(sender.key),
             },

@@ -11,7 +11,7 @@ use crate::folder::{MANIFEST_NAME, PartitionFolder};
 use crate::manifest::{
     Cleanup, Compaction, Entry, Manifest, ObjectKind, Page, Stamp, Transaction, abort_markers,
 };
-use crate::object::{BucketFormat, RemoteError, crc_of_key, encode};
+use crate::object::{RemoteError, crc_of_key, encode};
 use crate::past::{GenerationName, Past, PointName, Points, swap_time};
 use crate::store::{Precondition, StoreError, retry};
 use ottla_base::common::{LeaderEpoch, Offset};
@@ -47,7 +47,6 @@ pub struct ManifestChange<'a> {
     pub(crate) folder: &'a PartitionFolder,
     env: &'a Env,
     stamp: Stamp,
-    format: BucketFormat,
     pub(crate) points: Option<Points>,
     takeover: Option<Takeover>,
     caught_up_ms: Option<i64>,
@@ -79,12 +78,11 @@ impl<'a> ManifestChange<'a> {
             return Err(RemoteError::Fenced);
         }
         let landed = Arc::new(manifest.clone());
-        let (format, points, takeover, caught_up_ms, discards) = Default::default();
+        let (points, takeover, caught_up_ms, discards) = Default::default();
         Ok(Self {
             folder,
             env,
             stamp,
-            format,
             points,
             takeover,
             caught_up_ms,
@@ -93,11 +91,6 @@ impl<'a> ManifestChange<'a> {
             manifest,
             discards,
         })
-    }
-
-    /// Otherwise it writes what every release reads.
-    pub fn in_format(self, format: BucketFormat) -> Self {
-        Self { format, ..self }
     }
 
     /// Otherwise it keeps no earlier state, and a sweep deletes all points.
@@ -237,9 +230,7 @@ impl<'a> ManifestChange<'a> {
     async fn move_chunks_to_page(&mut self) -> Result<(), RemoteError> {
         let chunks = std::mem::take(&mut self.manifest.chunks);
         let span = Entry { end_offset: chunks[chunks.len() - 1].end_offset, ..chunks[0] };
-        let is_moved = |it: &mut Transaction| {
-            self.format >= BucketFormat::CommittedRecords && it.is_within(&span)
-        };
+        let is_moved = |it: &mut Transaction| it.is_within(&span);
         let late_aborts = self.manifest.late_aborts.extract_if(.., is_moved).collect();
         let page = self.put_page(Page { chunks, late_aborts }).await?;
         self.manifest.pages.push(page);

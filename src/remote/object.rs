@@ -12,25 +12,14 @@ use ottla_config::Moment;
 /// The manifest of a partition of 500 TB is still smaller.
 const MESSAGE_BYTES_MAX: usize = 16 << 20;
 
-/// What the writers of a bucket may do. It rises once all nodes can read that, and is then the level of
-/// their feature. Only `cluster` has the later number, which keeps earlier releases out of all the rest.
+/// What the writers of a bucket have done. Only `cluster` has the later number, which keeps releases
+/// before 0.5.0 out of all the rest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 pub enum BucketFormat {
-    /// Uploads end at the last stable offset.
+    /// Uploads ended at the last stable offset. Such a bucket takes up the next format when it is claimed.
     StableRecords = 1,
     /// Uploads reach the high watermark, and include the state of transactions. There may be points.
     CommittedRecords = 2,
-}
-
-impl BucketFormat {
-    pub fn of_level(level: i16) -> Self {
-        Self::try_from(i32::from(level)).unwrap_or_default()
-    }
-
-    /// An earlier release would delete what the points need.
-    pub fn has_points(self) -> bool {
-        self >= Self::CommittedRecords
-    }
 }
 
 pub(crate) type Body = BoxStream<'static, Result<Bytes, StoreError>>;

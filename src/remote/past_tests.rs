@@ -60,7 +60,7 @@ impl History {
     async fn begin(&self) -> ManifestChange<'_> {
         let stamp = Stamp { generation: self.generation, leader_epoch: 0 };
         let change = ManifestChange::begin(&self.it.folder, &self.it.env, stamp).await.unwrap();
-        change.in_format(BucketFormat::CommittedRecords).with_points(self.points)
+        change.with_points(self.points)
     }
 
     async fn content_at(&self, moment: Option<Moment>) -> Content {

@@ -201,22 +201,18 @@ pub(crate) fn marker(offset: Offset, commit: bool) -> Chunk {
 
 #[tokio::test(start_paused = true)]
 async fn the_aborts_of_uploaded_open_transactions_reach_their_chunks_and_leave_the_manifest() {
-    for (format, kept_count) in
-        [(BucketFormat::StableRecords, 5), (BucketFormat::CommittedRecords, 1)]
-    {
-        let it = TestBucket::with_chunks(0).await;
-        let mut change = it.begin(0).await.unwrap().in_format(format);
-        for offset in (0..20).step_by(2) {
-            change.add_chunk(chunk(offset), offset).await.unwrap();
-            change.add_chunk(marker(offset + 1, offset % 4 == 0), offset + 2).await.unwrap();
-        }
-        change.raise_start(1).await.unwrap();
-        change.commit().await.unwrap();
-        assert_eq!(change.manifest().late_aborts.len(), kept_count);
-        for offset in (2..20).step_by(2) {
-            let markers = Vec::from_iter((offset % 4 != 0).then_some(offset + 1));
-            assert_eq!(it.markers_in_chunk(offset).await, markers);
-        }
+    let it = TestBucket::with_chunks(0).await;
+    let mut change = it.begin(0).await.unwrap();
+    for offset in (0..20).step_by(2) {
+        change.add_chunk(chunk(offset), offset).await.unwrap();
+        change.add_chunk(marker(offset + 1, offset % 4 == 0), offset + 2).await.unwrap();
+    }
+    change.raise_start(1).await.unwrap();
+    change.commit().await.unwrap();
+    assert_eq!(change.manifest().late_aborts.len(), 1);
+    for offset in (2..20).step_by(2) {
+        let markers = Vec::from_iter((offset % 4 != 0).then_some(offset + 1));
+        assert_eq!(it.markers_in_chunk(offset).await, markers);
     }
 }
 

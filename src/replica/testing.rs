@@ -342,7 +342,7 @@ impl TieredSetup {
         let defaults = TopicConfig { has_remote_store: true, ..self.config.topic_defaults.clone() };
         node.replicas.lifecycle.set_topic_defaults(defaults);
         let records = topic_records("t", 1, self.partition_count.max(1), &configs);
-        node.apply(records.into_iter().chain([bucket_format(2)]).chain(self.records.clone()));
+        node.apply(records.into_iter().chain(self.records.clone()));
         node.apply([RemoteStateRecord { confirmed_token: TOKEN, ..Default::default() }.into()]);
         let params = RemoteStorageParams {
             env: node.env.clone(),
@@ -448,11 +448,6 @@ pub fn partition_change(
         isr: isr.map(<[i32]>::to_vec),
         ..Default::default()
     })
-}
-
-pub fn bucket_format(feature_level: i16) -> MetadataRecord {
-    let name = ottla_metadata::REMOTE_FEATURE.into();
-    ottla_protocol::records::metadata::FeatureLevelRecord { name, feature_level }.into()
 }
 
 pub fn config_record(topic: &str, key: &str, value: Option<&str>) -> MetadataRecord {

@@ -7,7 +7,9 @@ use crate::Role;
 use crate::convert::wire_str;
 use ottla_base::common::{java_hash, sort_in_hash_order, sort_in_sized_hash_order};
 use ottla_controller::FEATURES;
-use ottla_metadata::{AUTOMATIC_FEATURES, ConfigResourceType, Image, REPLICATION_FEATURE};
+use ottla_metadata::{
+    AUTOMATIC_FEATURES, ConfigResourceType, Image, RELEASE_FEATURE, REPLICATION_FEATURE,
+};
 use ottla_protocol::api::{self, ApiKey, ApiSpec};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::api_versions::{
@@ -44,6 +46,8 @@ impl<S: Role> Handler<S> for ApiVersionsRequest {
             response
                 .api_keys
                 .extend(ApiKey::OttlaMirror.spec().and_then(|it| version_range(it, None)));
+            let own_release = SupportedFeatureKey::default().with_name(wire_str(RELEASE_FEATURE));
+            response.supported_features.push(own_release);
         }
         if let Some(release) = release {
             limit_features(&mut response, release);

@@ -11,8 +11,8 @@ use crate::error_mapping::node_result;
 use ottla_base::common::{BrokerId, IntoBTree, LeaderEpoch, TopicId};
 use ottla_controller::{
     BrokerHeartbeatParams, BrokerHeartbeatResult, CordonDirectoriesParams, DiskReport,
-    FailDirectoriesParams, LogSize, PlanSpace, RaiseSchemaIdsParams, ReportHealthParams,
-    ReportLogsParams,
+    FailDirectoriesParams, LogSize, OldReleaseError, PlanSpace, RaiseSchemaIdsParams,
+    ReportHealthParams, ReportLogsParams,
 };
 use ottla_metadata::{LogCompleteness, LogReport};
 use ottla_protocol::error::ErrorCode;
@@ -64,15 +64,31 @@ async fn heartbeat(
         let logs = logs.iter().map(to_log_report).collect();
         node_result(controller.submit(ReportLogsParams { broker, broker_epoch, logs }).await)?;
     }
+    check_release(controller, request).await?;
     let params = BrokerHeartbeatParams {
         id: broker,
         broker_epoch,
         metadata_offset: request.current_metadata_offset,
         wants_fence: request.want_fence,
         wants_shutdown: request.want_shut_down,
-        reports_logs: request.reports_logs,
     };
     node_result(controller.submit(params).await)
+}
+
+/// Keeps a broker of an old release fenced if its registration did not show that. It listens by now,
+/// so it can be asked. A heartbeat without an offset is only a report, and unfences nobody.
+async fn check_release(
+    controller: &ControllerApis,
+    request: &BrokerHeartbeatRequest,
+) -> Result<(), ErrorCode> {
+    let broker = controller.committed_metadata.image().broker(BrokerId(request.broker_id)).cloned();
+    match broker {
+        Some(broker) if broker.is_fenced && request.current_metadata_offset >= 0 => {
+            let result = controller.releases.check(&broker).await;
+            node_result(Ok(result.map_err(OldReleaseError::into_refusal)))
+        }
+        _ => Ok(()),
+    }
 }
 
 async fn report_health(
@@ -119,11 +135,10 @@ fn to_disk_report(disks: &BrokerDisks) -> DiskReport {
         ((TopicId(it.topic_id), it.partition_index), size)
     });
     DiskReport {
-        // A broker before 0.5.0 tells only the room of its fullest directory.
         space: PlanSpace {
             used_bytes: bytes(disks.used_bytes),
-            capacity_bytes: bytes(disks.capacity_bytes.max(disks.room_bytes)),
-            room_bytes: bytes(disks.total_room_bytes.max(disks.room_bytes)),
+            capacity_bytes: bytes(disks.capacity_bytes),
+            room_bytes: bytes(disks.total_room_bytes),
             replica_bytes_max: bytes(disks.room_bytes),
         },
         stray_bytes: bytes(disks.stray_bytes),

@@ -67,7 +67,9 @@ async fn call_peer(
     request: &OttlaRegistryRequest,
 ) -> Result<RegistryResponse, ApiError> {
     let response = peers.call(id, request, 0).await.ok_or_else(|| {
-        Code::Forwarding.with(format!("Broker {id} gave no answer, so the request may have taken effect. Is it down, or of a release without the registry?"))
+        Code::Forwarding.with(format!(
+            "Broker {id} gave no answer, so the request may have taken effect. Is it down?"
+        ))
     })?;
     if response.error_code != 0 {
         return Err(

@@ -177,7 +177,7 @@ impl Broker {
         }
     }
 
-    /// Has `None` for each broker that does not answer. A release before 0.5.0 reports nothing.
+    /// Has `None` for each broker that does not answer.
     async fn ask_all_brokers(
         &self,
         query: &LossQuery,

@@ -429,7 +429,7 @@ impl Fetcher {
         {
             return false;
         }
-        if let Some(truncation) = find_truncation(&partition, position, data, batches) {
+        if let Some(truncation) = find_truncation(position, data, batches) {
             self.truncations.push(PendingTruncation { partition, position, truncation });
             return true;
         }
@@ -464,7 +464,6 @@ fn first_offset(batches: &Bytes, position: FetchPosition) -> Offset {
 
 /// The cut that the leader's answer to a fetch at `position` asks for.
 fn find_truncation(
-    partition: &Partition,
     position: FetchPosition,
     data: &PartitionData,
     batches: &Bytes,
@@ -479,7 +478,6 @@ fn find_truncation(
         Ok(()) if first_offset < position.end_offset && position.last_epoch.is_some() => {
             Some(Truncation::DivergedAt(first_offset))
         }
-        Ok(()) if has_restarted_alone(partition, position, data) => Some(Truncation::DivergedAt(0)),
         // With this error, the two fields hold the start and the end of the leader's log.
         Err(ErrorCode::OffsetOutOfRange) if data.log_start_offset > position.end_offset => {
             Some(Truncation::skip_to_start(data.log_start_offset))
@@ -508,28 +506,10 @@ fn is_plain_sequel(position: FetchPosition, data: &PartitionData, batches: &Byte
     }
 }
 
-/// A leader of a release before 0.5.0 does not say what its compaction has relied on.
+/// The leader leaves the field out if its compaction has relied on nothing beyond the fetch offset.
 fn reliance_of(data: &PartitionData) -> Reliance {
-    match data.relied_on {
-        EpochEndOffset { end_offset: ..0, .. } => Reliance::assumed(data.high_watermark),
-        EpochEndOffset { epoch, end_offset } => {
-            Reliance { until: end_offset, epoch: (epoch >= 0).then_some(LeaderEpoch(epoch)) }
-        }
-    }
-}
-
-/// A former leader of a mirror may have skipped to its source's start without its followers. It would
-/// hide the records that their log has got below that. Only a leader before 0.5.0 does not say so.
-fn has_restarted_alone(
-    partition: &Partition,
-    position: FetchPosition,
-    data: &PartitionData,
-) -> bool {
-    position.last_epoch.is_none()
-        && data.log_start_offset < position.end_offset
-        && partition
-            .with_log(|log| log.copy_id().is_some() && log.size_bytes() == 0)
-            .unwrap_or(false)
+    let EpochEndOffset { epoch, end_offset } = data.relied_on;
+    Reliance { until: end_offset.max(0), epoch: (epoch >= 0).then_some(LeaderEpoch(epoch)) }
 }
 
 /// Whether the error only says that one of the two brokers has not applied a change yet.

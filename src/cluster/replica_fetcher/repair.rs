@@ -47,20 +47,16 @@ async fn fetch_records(
         partitions: vec![partition],
         ..Default::default()
     };
-    let mut request = FetchRequest {
-        // Without a broker epoch, a leader that ignores `is_repair` takes this for no progress.
+    let request = FetchRequest {
         replica_state: ReplicaState { replica_id: own_id.0, replica_epoch: -1 },
         is_repair: true,
         max_bytes: RESPONSE_BYTES_MAX,
         topics: vec![topic],
         ..FetchRequest::default()
     };
-    let mut data = call(&peers, fetch.replica, &request).await?;
-    if data.error_code == ErrorCode::NotLeaderOrFollower as i16 {
-        // A follower of an earlier release serves only consumers.
-        request.replica_state = ReplicaState::default();
-        data = call(&peers, fetch.replica, &request).await?;
-    }
+    let response = peers.try_call(fetch.replica, &request, FETCH_VERSION, TIMEOUT).await;
+    let response = response.inspect_err(|error| tracing::debug!(error, "a repair gets no answer"));
+    let data = response.ok()?.responses.pop()?.partitions.pop()?;
     let PartitionData { high_watermark, purged_below, log_start_offset: start_offset, .. } = data;
     match (data.error_code, data.records) {
         (0, Some(ResponseRecords::InMemory(batches))) => {
@@ -69,10 +65,4 @@ async fn fetch_records(
         // After an error, the field for the high watermark may have the log end.
         _ => Some(ReplicaRecords { start_offset, ..ReplicaRecords::default() }),
     }
-}
-
-async fn call(peers: &BrokerPeers, id: BrokerId, request: &FetchRequest) -> Option<PartitionData> {
-    let response = peers.try_call(id, request, FETCH_VERSION, TIMEOUT).await;
-    let response = response.inspect_err(|error| tracing::debug!(error, "a repair gets no answer"));
-    response.ok()?.responses.pop()?.partitions.pop()
 }

@@ -24,12 +24,6 @@ pub enum SecurityError {
          raise ottla.memory.max.bytes or the memory limit of its container."
     )]
     NoMemory,
-    /// UNSUPPORTED_VERSION.
-    #[error(
-        "{role} {id} runs a release that cannot read ACLs, SCRAM credentials, delegation tokens or \
-         client quotas. Upgrade or unregister it first."
-    )]
-    OldNode { role: &'static str, id: i32 },
     /// REQUEST_TIMED_OUT. The handle repeats the request itself.
     #[error("The cluster is being prepared for its first ACL, credential, token or quota.")]
     InProgress,

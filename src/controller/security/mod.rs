@@ -1,7 +1,7 @@
 //! The rules for changing ACLs, SCRAM credentials, delegation tokens and client quotas.
 //!
 //! Each request implements [`SecurityRequest`]. [`SecurityChange`] adds what they have in common:
-//! the size of a batch, the memory ceiling, and the nodes of earlier releases.
+//! the size of a batch, the memory ceiling, and the feature level that precedes the first record.
 
 mod acls;
 mod error;
@@ -22,7 +22,6 @@ pub use tokens::{
 
 use super::brokers::ControllerSoftState;
 use super::machine::{Controller, ControllerContext, ControllerRequest, ControllerResult};
-use super::update_features::find_node_without;
 use ottla_base::machine::Decision;
 use ottla_metadata::{Image, SECURITY_FEATURE};
 use ottla_protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
@@ -108,9 +107,6 @@ impl<R: SecurityRequest> ControllerRequest for SecurityChange<R> {
         if records.is_empty() || image.feature_level(SECURITY_FEATURE) > 0 {
             soft.tokens.observe(image, &records, cx);
             return ControllerResult { records, response: Ok(response) };
-        }
-        if let Some((role, id)) = find_node_without(image, SECURITY_FEATURE, cx) {
-            return ControllerResult::without_records(Err(SecurityError::OldNode { role, id }));
         }
         // The level has a batch of its own, because the request's records may fill one.
         let response = Err(SecurityError::InProgress);

@@ -39,6 +39,28 @@ impl ControllerFixture {
         self.report(id, LogReport { is_damaged: true, ..self.log(&[(0, end_offset)]) });
     }
 
+    /// Reports an empty log for each partition of each topic.
+    pub(super) fn report_empty_logs(&mut self, id: i32) {
+        let empty_log = |topic_id, index, leader_epoch| LogReport {
+            topic_id,
+            index,
+            leader_epoch,
+            highest_epoch: LeaderEpoch::NONE,
+            high_watermark: 0,
+            end_offset: 0,
+            is_damaged: false,
+            completeness: LogCompleteness::Unknown,
+            last_epochs: Vec::new(),
+        };
+        let logs: Vec<_> = (self.image().topics().partitions())
+            .map(|(topic, index, partition)| empty_log(topic.id, index, partition.leader_epoch))
+            .collect();
+        let (broker, broker_epoch) = (BrokerId(id), self.broker(id).epoch);
+        for logs in logs.chunks(ReportLogsParams::LOGS_MAX) {
+            self.submit(ReportLogsParams { broker, broker_epoch, logs: logs.to_vec() }).unwrap();
+        }
+    }
+
     fn register_again(&mut self, id: i32) {
         self.submit(remote_registration(id, self.end_offset() as u128)).unwrap();
     }
@@ -358,21 +380,6 @@ fn a_report_counts_only_for_its_process_and_its_controller() {
 }
 
 #[test]
-fn a_broker_of_an_old_release_is_not_asked_and_leads_if_it_was_the_last_leader() {
-    for (old, expected) in [(1, 1), (3, 2)] {
-        let mut fixture = stopped_cluster("2");
-        for id in (1..=3).filter(|id| *id != old) {
-            fixture.return_from_crash(id, [10, 100, 10][id as usize - 1]);
-        }
-        fixture.register_again(old);
-        fixture
-            .submit(BrokerHeartbeatParams { reports_logs: false, ..fixture.heartbeat(old) })
-            .unwrap();
-        assert_eq!(fixture.leader(), Some(expected));
-    }
-}
-
-#[test]
 fn a_replica_that_stopped_cleanly_leads_at_once() {
     for id in [1, 3] {
         let mut fixture = stopped_cluster("1");
@@ -451,7 +458,8 @@ fn an_operator_elects_more_leaders_than_fit_in_one_batch() {
     fixture.replace_controller();
     fixture.register_again(1);
     fixture.advance_to(10);
-    fixture.submit(BrokerHeartbeatParams { reports_logs: false, ..fixture.heartbeat(1) }).unwrap();
+    fixture.report_empty_logs(1);
+    fixture.keep_alive(&[1]);
     let request = |elected| ElectLeadersParams {
         election_type: 1,
         topics: None,

@@ -9,7 +9,6 @@ fn heartbeat(id: i32, broker_epoch: i64, metadata_offset: i64) -> BrokerHeartbea
         metadata_offset,
         wants_fence: false,
         wants_shutdown: false,
-        reports_logs: true,
     }
 }
 
@@ -178,7 +177,8 @@ fn the_last_leader_of_several_replicas_recovers_after_an_unclean_shutdown() {
     fixture.submit(BrokerHeartbeatParams { wants_fence: true, ..fixture.heartbeat(2) }).unwrap();
     fixture.keep_alive(&[1]);
     fixture.submit(remote_registration(1, 2)).unwrap();
-    fixture.submit(BrokerHeartbeatParams { reports_logs: false, ..fixture.heartbeat(1) }).unwrap();
+    fixture.report_empty_logs(1);
+    fixture.keep_alive(&[1]);
     assert_eq!(fixture.partition_summary("two", 0), "isr 1 elr  leader 1 epoch 2 recovering");
 }
 

@@ -1,7 +1,7 @@
 //! UpdateFeatures, compared with the responses of Kafka 4.4.0.
 
 use super::*;
-use ottla_metadata::FeatureRange;
+use ottla_metadata::{FeatureRange, RELEASE_FEATURE};
 
 const UP: i8 = 1;
 const DOWN: i8 = 2;
@@ -131,6 +131,7 @@ fn every_registered_broker_must_support_the_level() {
     older.features = vec![
         FeatureRange { name: MV.into(), min: 7, max: 30 },
         FeatureRange { name: ELR.into(), min: 0, max: 0 },
+        FeatureRange { name: RELEASE_FEATURE.into(), min: 0, max: 0 },
     ];
     assert!(fixture.submit(older).is_ok());
     let mut error_message =
@@ -159,7 +160,10 @@ fn every_voter_must_be_registered_and_every_controller_must_support_the_level() 
     };
     let unregistered = "controller 2 has not registered, and may not support this feature";
     assert_eq!(reason(&mut fixture, 30), unregistered);
-    let features = vec![FeatureRange { name: MV.into(), min: 7, max: 30 }];
+    let features = vec![
+        FeatureRange { name: MV.into(), min: 7, max: 30 },
+        FeatureRange { name: RELEASE_FEATURE.into(), min: 0, max: 0 },
+    ];
     fixture.submit(RegisterControllerParams { features, ..controller_registration(2) }).unwrap();
     assert_eq!(reason(&mut fixture, 30), "");
     assert_eq!(reason(&mut fixture, 31), "Controller 2 only supports versions 7-30");

@@ -3,7 +3,7 @@
 use super::*;
 use crate::error::MirrorError;
 use MirrorChange::{Close, CutOver, Declare, FailOver};
-use ottla_metadata::{MIRROR_FEATURE, MetadataDelta, REMOTE_FEATURE};
+use ottla_metadata::MetadataDelta;
 use ottla_protocol::messages::ottla_mirror::{SourcePartition, SourceTopic};
 use ottla_protocol::records::metadata::{
     ConfigRecord, FeatureLevelRecord, MetadataRecord, RemoteStateRecord,
@@ -89,19 +89,6 @@ fn more_partitions_than_fit_in_a_batch_are_all_declared_opened_and_closed() {
 }
 
 #[test]
-fn nodes_of_an_earlier_release_and_mirrors_keep_each_other_out() {
-    let mut fixture = ControllerFixture::with_newest_metadata();
-    let mut old_broker = remote_registration(2, 1);
-    old_broker.features.retain(|range| *range.name != *MIRROR_FEATURE);
-    fixture.submit(old_broker.clone()).unwrap();
-    let response = fixture.submit(request(Declare, source("t", 1, &[0])));
-    assert_eq!(response, Err(MirrorError::OldNode { role: "Broker", id: 2 }.into()));
-    fixture.submit(remote_registration(2, 1)).unwrap();
-    fixture.mirror(Declare, &[0]);
-    assert_eq!(code_and_message(&fixture.submit(old_broker)).0, 35);
-}
-
-#[test]
 fn a_refused_topic_changes_nothing() {
     let mut fixture = ControllerFixture::new(1);
     fixture.mirror(Declare, &[0, 0]);
@@ -162,21 +149,14 @@ fn a_tiered_topic_is_closed_only_when_all_nodes_can_cut_the_bucket() {
         value: Some("true".into()),
     }
     .into()]);
-    let result = fixture.submit(request(Close, source("t", 1, &[0])));
-    assert_eq!(result, Ok(Some(vec![Err(MirrorError::Tiered.into())])));
-    fixture.replay(&[bucket_level(2)]);
     assert_eq!(fixture.mirror(Close, &[0]), [(1_002, true)]);
-}
-
-fn bucket_level(feature_level: i16) -> MetadataRecord {
-    FeatureLevelRecord { name: REMOTE_FEATURE.into(), feature_level }.into()
 }
 
 #[test]
 fn a_new_copy_does_not_share_the_folder_of_a_deleted_one() {
     let mut fixture = ControllerFixture::new(1);
     let claim = RemoteStateRecord { generation: 1, ..Default::default() };
-    fixture.replay(&[bucket_level(2), claim.into()]);
+    fixture.replay(&[claim.into()]);
     fixture.mirror(Declare, &[0]);
     let old = fixture.image().topic("t").unwrap().clone();
     let topics = vec![TopicReference { name: Some("t".into()), ..Default::default() }];

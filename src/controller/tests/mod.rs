@@ -182,7 +182,6 @@ impl ControllerFixture {
             metadata_offset: self.end_offset() - 1,
             wants_fence: false,
             wants_shutdown: false,
-            reports_logs: true,
         }
     }
 
@@ -308,6 +307,7 @@ pub(super) fn code_and_message<T>(result: &Result<T, ControllerError>) -> (i16, 
         ControllerError::Broker(error) => match error {
             BrokerRequestError::DuplicateRegistration => 101,
             BrokerRequestError::UnsupportedFeature { .. }
+            | BrokerRequestError::OldRelease(_)
             | BrokerRequestError::MetadataVersionTooOld(_) => 35,
             BrokerRequestError::StaleEpoch { .. } | BrokerRequestError::NotRegistered(_) => 77,
             BrokerRequestError::UnknownBroker(_) | BrokerRequestError::UnknownNode(_) => 102,

@@ -59,7 +59,7 @@ fn without_the_feature_a_second_replica_is_refused_with_the_remedy() {
     fixture.create_topic("replicated", 1, 2);
     fixture.set_feature(ottla_metadata::REPLICATION_FEATURE, 0);
     fixture.config.default_replication_factor = 3;
-    let by_number = "time(s): Replication is not enabled. When all nodes are upgraded, run";
+    let by_number = "time(s): Replication is not enabled. To enable it, run";
     let by_assignment = "needs a second replica. Replication is not enabled.";
     let pair = vec![BrokerId(1), BrokerId(2)];
     let topic = || NewTopic::with_defaults("t");

@@ -1,7 +1,7 @@
 //! The registration of brokers and controllers.
 
 use super::*;
-use ottla_metadata::FeatureRange;
+use ottla_metadata::{FeatureRange, MIRROR_FEATURE};
 
 fn with_dirs(id: i32, dirs: impl IntoIterator<Item = u128>) -> RegisterBrokerParams {
     let log_dirs = dirs.into_iter().map(Uuid::from_u128).collect();
@@ -120,4 +120,23 @@ fn a_report_about_directories_is_bounded_and_written_once() {
     assert_eq!([1, 1, 257].map(|count| fixture.decide(&cordon(count)).1.len()), [1, 0, 0]);
     let replicas = vec![(ottla_base::common::TopicId::NONE, 0, dir); 10_001];
     assert!(fixture.submit(AssignDirectoriesParams { broker, broker_epoch, replicas }).is_err());
+}
+
+#[test]
+fn a_node_from_before_the_previous_release_is_refused_but_may_return_upgraded() {
+    let mut fixture = ControllerFixture::with_newest_metadata();
+    let mut broker = remote_registration(2, 1);
+    broker.features.retain(|range| *range.name != *MIRROR_FEATURE);
+    let controller = RegisterControllerParams {
+        features: broker.features.clone(),
+        ..controller_registration(2)
+    };
+    fixture.replay(&[broker.to_registration(1).to_record().into()]);
+
+    let refusal = code_and_message(&fixture.submit(broker));
+    assert_eq!(refusal.0, 35);
+    assert!(refusal.1.starts_with("node 2 runs a release before 0."), "{refusal:?}");
+    assert_eq!(code_and_message(&fixture.submit(controller)), refusal);
+    fixture.submit(remote_registration(2, 2)).unwrap();
+    fixture.submit(controller_registration(2)).unwrap();
 }

@@ -14,7 +14,7 @@ fn renewal(landed: u128, new: u128, purged: &[TopicId]) -> RenewRemoteTokenParam
 }
 
 #[test]
-fn the_first_token_needs_a_url_on_every_node_and_the_format_is_that_of_the_oldest() {
+fn the_first_token_needs_a_url_on_every_node() {
     let mut fixture = ControllerFixture::new(1);
     let features = supported_features(&BrokerConfig::default());
     let without_url = RegisterControllerParams { features, ..controller_registration(2) };
@@ -22,16 +22,21 @@ fn the_first_token_needs_a_url_on_every_node_and_the_format_is_that_of_the_oldes
     fixture.submit(without_url.clone()).unwrap();
     let error = fixture.submit(renewal(0, 1, &[])).unwrap_err().to_string();
     assert!(error.contains("Controller 2 has no ottla.remote.url"), "{error}");
-    let mut earlier = controller_registration(2);
-    earlier.features.iter_mut().filter(|it| *it.name == *REMOTE_FEATURE).for_each(|it| it.max = 1);
-    fixture.submit(earlier.clone()).unwrap();
-    fixture.submit(renewal(0, 1, &[])).unwrap();
-    assert_eq!(fixture.image().feature_level(REMOTE_FEATURE), 1);
-    assert!(fixture.submit(without_url).is_err());
     fixture.submit(controller_registration(2)).unwrap();
-    fixture.submit(renewal(1, 2, &[])).unwrap();
+    fixture.submit(renewal(0, 1, &[])).unwrap();
     assert_eq!(fixture.image().feature_level(REMOTE_FEATURE), 2);
-    assert!(fixture.submit(earlier).is_err());
+    assert!(fixture.submit(without_url).is_err());
+}
+
+#[test]
+fn a_bucket_of_format_1_takes_up_format_2_although_a_broker_of_that_time_never_returns() {
+    let mut fixture = ControllerFixture::new(1);
+    let mut gone = registration(2, 1).to_registration(1);
+    gone.features.iter_mut().filter(|it| *it.name == *REMOTE_FEATURE).for_each(|it| it.max = 1);
+    let level = FeatureLevelRecord { name: REMOTE_FEATURE.into(), feature_level: 1 };
+    fixture.replay(&[gone.to_record().into(), level.into()]);
+    fixture.submit(renewal(0, 1, &[])).unwrap();
+    assert_eq!(fixture.image().feature_level(REMOTE_FEATURE), 2);
 }
 
 #[test]

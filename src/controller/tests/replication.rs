@@ -246,22 +246,19 @@ fn a_reassignment_is_cancelled_unless_only_new_replicas_have_the_records() {
 }
 
 #[test]
-fn replication_begins_with_the_second_broker_unless_a_node_does_not_support_it() {
+fn replication_begins_with_the_second_broker_and_ends_only_without_replicated_topics() {
     assert!(!ControllerFixture::new(1).image().has_replication());
-    assert!(ControllerFixture::new(2).image().has_replication());
+    let mut fixture = ControllerFixture::new(2);
+    assert!(fixture.image().has_replication());
 
-    let mut fixture = ControllerFixture::new(1);
-    let mut old = registration(2, 1);
-    old.features.retain(|range| *range.name != *REPLICATION_FEATURE);
-    fixture.submit(old).unwrap();
     let set_level = |fixture: &mut ControllerFixture, level, upgrade_type| {
         let updates =
             vec![FeatureUpdate { feature: REPLICATION_FEATURE.into(), level, upgrade_type }];
         fixture.submit(UpdateFeaturesParams { updates, ..Default::default() }).is_ok()
     };
-    assert!(!set_level(&mut fixture, 1, 1));
+    assert!(set_level(&mut fixture, 0, 2));
     fixture.submit(registration(2, 2)).unwrap();
-    assert!(!fixture.image().has_replication(), "the way back stays open after an upgrade");
+    assert!(!fixture.image().has_replication(), "a restart leaves the level alone");
     assert!(set_level(&mut fixture, 1, 1));
     fixture.create_topic("t", 1, 2);
     assert!(!set_level(&mut fixture, 0, 2));

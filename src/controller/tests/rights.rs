@@ -253,25 +253,11 @@ fn without_free_memory_only_what_exists_can_change() {
 }
 
 #[test]
-fn nodes_of_an_earlier_release_and_the_new_records_keep_each_other_out() {
+fn the_first_acl_raises_the_security_level_for_good() {
     let mut fixture = ControllerFixture::with_newest_metadata();
-    let mut old_broker = remote_registration(2, 1);
-    old_broker.features.retain(|range| *range.name != *SECURITY_FEATURE);
-    let features = old_broker.features.clone();
-    let old_controller = RegisterControllerParams { features, ..controller_registration(3) };
-    fixture.submit(old_broker.clone()).unwrap();
-    fixture.submit(old_controller.clone()).unwrap();
-
-    let old_node = |role, id| Err(SecurityError::OldNode { role, id });
-    assert_eq!(fixture.change(creation([acl("t")])), old_node("Broker", 2));
-    fixture.submit(remote_registration(2, 1)).unwrap();
-    assert_eq!(fixture.change(creation([acl("t")])), old_node("Controller", 3));
-    fixture.submit(controller_registration(3)).unwrap();
     assert_eq!(fixture.image().feature_level(SECURITY_FEATURE), 0);
     assert_eq!(fixture.change(creation([acl("t")])), Ok(vec![Ok(())]));
-
-    assert_eq!(code_and_message(&fixture.submit(old_broker)).0, 35);
-    assert_eq!(code_and_message(&fixture.submit(old_controller)).0, 35);
+    assert_eq!(fixture.image().feature_level(SECURITY_FEATURE), 1);
     let update = FeatureUpdate { feature: SECURITY_FEATURE.into(), level: 0, upgrade_type: 3 };
     let downgrade = UpdateFeaturesParams { updates: vec![update], ..Default::default() };
     assert_eq!(code_and_message(&fixture.submit(downgrade)).0, 95);

@@ -20,7 +20,7 @@ use ottla_base::machine::Journal;
 use ottla_base::telemetry::{RateLimit, ScrapedMetric};
 use ottla_broker::ControllerApis;
 use ottla_controller::{ReadImageParams, RenewRemoteTokenParams, RestoreMetadataParams};
-use ottla_metadata::{Image, REMOTE_FEATURE};
+use ottla_metadata::Image;
 use ottla_protocol::records::metadata::RemoteStateRecord;
 use ottla_remote::{
     Bucket, BucketFormat, Keeping, Owner, Points, Precondition, RemoteError, SnapshotDraft,
@@ -378,8 +378,6 @@ impl BucketOwner {
     ) -> Result<Claim, BucketError> {
         let (env, remote, source) = (&self.apis.env, image.remote(), image.clone());
         let previous = previous.unwrap_or_default();
-        let format =
-            previous.format().max(BucketFormat::of_level(image.feature_level(REMOTE_FEATURE)));
         let draft = env.tasks.spawn_blocking(move || SnapshotDraft::new(snapshot_records(&source)));
         let draft = draft.await.map_err(|error| BucketError::Encoding(error.to_string()))?;
         let draft = draft.map_err(|error| BucketError::Encoding(error.to_string()))?;
@@ -399,8 +397,8 @@ impl BucketOwner {
             version: previous.version + 1,
             is_restoring: false,
             restored_moment: String::new(),
-            format: format.into(),
-            points: self.points(&image, &previous).filter(|_| format.has_points()),
+            format: BucketFormat::CommittedRecords.into(),
+            points: self.points(&image, &previous),
             written_ms,
             since_ms: previous.since_ms.min(written_ms),
             snapshot_offset: inherited_offset(&previous, &image),

@@ -41,8 +41,8 @@ messages! {
 
     /// `current_metadata_offset` is the offset of the last record that the broker has applied.
     /// `cordoned_log_dirs` is null until the broker knows its dynamic configuration.
-    /// `reports_logs` and `replica_logs` are Ottla's own fields. The first says that the broker
-    /// sends the second for its partitions without a leader.
+    /// The fields from tag 20000 on are Ottla's own. `replica_logs` describes the broker's partitions
+    /// without a leader. A controller of 0.5.0 waits for it only if `reports_logs` is set.
     struct BrokerHeartbeatRequest "0-2" flexible "0+" {
         broker_id: int32, "0+";
         broker_epoch: int64, "0+" = -1;

@@ -476,7 +476,7 @@ async fn a_follower_gives_up_its_uncommitted_records_in_the_gap_before_an_epoch(
 async fn after_an_unclean_election_a_follower_gives_up_its_committed_records_in_that_gap() {
     let mut node = start_with_copied_gap("compact");
     node.apply([partition_change(1, 0, 2, Some(&[2])), partition_change(1, 0, 1, Some(&[1]))]);
-    // Only a follower with doubts names its high watermark, and one of 0.4.0 has none.
+    // Only a follower with doubts names its high watermark.
     for (end_offset, high_watermark, cut) in
         [(3, 3, Some(1)), (5, Offset::MAX, Some(1)), (1, 1, None)]
     {

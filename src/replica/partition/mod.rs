@@ -98,7 +98,7 @@ pub use mirror::{CopyPosition, MirrorAppendParams, MirrorStatus};
 pub use offsets::{ListedOffset, OffsetRequester, OffsetSpec};
 pub use orphans::ProducerStanding;
 pub(super) use policy::{
-    LogPolicy, PurgeLimit, PurgeWait, Refill, UploadPressure, UploadReach, UploadTerms, Writer,
+    LogPolicy, PurgeLimit, PurgeWait, Refill, UploadPressure, UploadTerms, Writer,
 };
 #[cfg(test)]
 pub(super) use read::READ_ATTEMPTS_MAX;

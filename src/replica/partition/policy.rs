@@ -54,17 +54,8 @@ pub struct LogPolicy {
 /// What an upload may do besides the policy.
 #[derive(Clone, Copy)]
 pub struct UploadTerms {
-    pub reach: UploadReach,
     pub pressure: UploadPressure,
     pub now_ms: i64,
-}
-
-/// How far all nodes can read what is uploaded.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum UploadReach {
-    Nothing,
-    StableOffset,
-    HighWatermark,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -194,33 +185,28 @@ impl LogPolicy {
         high_watermark: Offset,
         terms: UploadTerms,
     ) -> Result<BucketLimits, DiskError> {
-        let UploadTerms { reach, pressure, now_ms } = terms;
+        let UploadTerms { pressure, now_ms } = terms;
         let is_crowded = pressure == UploadPressure::CrowdedDisk;
-        let reached_end = match reach {
-            UploadReach::Nothing => 0,
-            UploadReach::StableOffset => stable_offset,
-            UploadReach::HighWatermark => high_watermark,
-        };
         let evictable_end = match self.bucket {
             BucketMode::Off | BucketMode::Paused | BucketMode::Leaving => {
                 return Ok(BucketLimits::default());
             }
             BucketMode::Backup => {
-                return Ok(BucketLimits { uploadable_end: reached_end, evictable_end: 0 });
+                return Ok(BucketLimits { uploadable_end: high_watermark, evictable_end: 0 });
             }
             // Only more of the copy can end a transaction that the source has long ended.
-            BucketMode::Tiered if is_crowded && self.writer == Writer::Source => reached_end,
+            BucketMode::Tiered if is_crowded && self.writer == Writer::Source => high_watermark,
             BucketMode::Tiered | BucketMode::ReadOnly if is_crowded => stable_offset,
             BucketMode::Tiered | BucketMode::ReadOnly => {
                 self.evictable_end(log, stable_offset, now_ms)?
             }
         };
-        let evictable_end = evictable_end.min(reached_end);
+        let evictable_end = evictable_end.min(high_watermark);
         let has_lag = self.copy_lag.bytes != 0 && self.copy_lag.ms != 0;
         let ripe_end = if !has_lag || pressure == UploadPressure::Shutdown {
-            reached_end
+            high_watermark
         } else {
-            self.copy_lag.exceeded_until(log, reached_end, now_ms)?.unwrap_or(0)
+            self.copy_lag.exceeded_until(log, high_watermark, now_ms)?.unwrap_or(0)
         };
         Ok(BucketLimits { uploadable_end: ripe_end.max(evictable_end), evictable_end })
     }

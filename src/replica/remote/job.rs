@@ -6,14 +6,11 @@ use std::time::Duration;
 use super::reconcile::contradicts;
 use super::{RemoteLog, RemoteStorage, TierError};
 use crate::log_dirs::DeletedFiles;
-use crate::partition::{
-    BucketDuty, FlushScope, Partition, TierStatus, UploadPressure, UploadReach, UploadTerms,
-};
+use crate::partition::{BucketDuty, FlushScope, TierStatus, UploadPressure, UploadTerms};
 use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, RetryBackoff, lock};
 use ottla_base::reached;
 use ottla_config::BucketMode;
-use ottla_metadata::{REMOTE_FEATURE, TXN_TOPIC};
-use ottla_remote::{BucketFormat, Manifest, ManifestChange, Stamp};
+use ottla_remote::{Manifest, ManifestChange, Stamp};
 use ottla_storage::{DeletedSegments, History, LocalBase, Log};
 
 const FLUSH_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -30,26 +27,14 @@ pub(super) enum Urgency {
 }
 
 impl RemoteStorage {
-    fn format(&self) -> BucketFormat {
-        BucketFormat::of_level(self.metadata.image().feature_level(REMOTE_FEATURE))
-    }
-
-    pub(super) fn upload_terms(&self, partition: &Partition, urgency: Urgency) -> UploadTerms {
-        let waits_for_upgrade = partition.is_closed() && !self.metadata.image().uploads_mirrors();
-        let reach = match self.format() {
-            _ if waits_for_upgrade => UploadReach::Nothing,
-            BucketFormat::CommittedRecords => UploadReach::HighWatermark,
-            // An earlier release would restore these records as they are, and confirm lost commits.
-            BucketFormat::StableRecords if *partition.topic == *TXN_TOPIC => UploadReach::Nothing,
-            BucketFormat::StableRecords => UploadReach::StableOffset,
-        };
+    pub(super) fn upload_terms(&self, urgency: Urgency) -> UploadTerms {
         let (pressure, ahead_ms) = match urgency {
             Urgency::Routine => (UploadPressure::None, 0),
             Urgency::CrowdedDisk => (UploadPressure::CrowdedDisk, 0),
             Urgency::Ahead(ms) => (UploadPressure::None, ms),
             Urgency::Shutdown(_) => (UploadPressure::Shutdown, 0),
         };
-        UploadTerms { reach, pressure, now_ms: self.env.clock.wall_ms().saturating_add(ahead_ms) }
+        UploadTerms { pressure, now_ms: self.env.clock.wall_ms().saturating_add(ahead_ms) }
     }
 }
 
@@ -134,12 +119,12 @@ impl Job<'_> {
         let Self { storage, log, .. } = self;
         let stamp = Stamp { generation, leader_epoch: leader_epoch.0 };
         let change = ManifestChange::begin(&log.folder, &storage.env, stamp).await?;
-        Ok(change.in_format(storage.format()).with_points(storage.ownership.points()))
+        Ok(change.with_points(storage.ownership.points()))
     }
 
     pub(super) async fn status(&self) -> Result<TierStatus, TierError> {
         let (partition, term) = (self.log.partition.clone(), self.log.term);
-        let terms = self.storage.upload_terms(&partition, self.urgency);
+        let terms = self.storage.upload_terms(self.urgency);
         let status =
             self.storage.on_disk(partition.dir_index(), move || partition.tier_status(term, terms));
         status.await?.ok_or(TierError::Postponed)

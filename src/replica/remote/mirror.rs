@@ -31,7 +31,7 @@ impl Replicas {
     /// Cuts closed mirrors as their sources ask. The ends of the logs tell which cuts are made.
     pub async fn cut_mirrors(&self, mut cuts: Vec<PendingTruncation>) {
         if let Ok(storage) = self.reader.remote_storage() {
-            let tiered = cuts.extract_if(.., |it| storage.is_cut_first(it));
+            let tiered = cuts.extract_if(.., |it| is_cut_first(it));
             join_all(tiered.map(|it| storage.cut_tiered_mirror(it))).await;
         }
         if !cuts.is_empty() {
@@ -40,13 +40,12 @@ impl Replicas {
     }
 }
 
-impl RemoteStorage {
-    fn is_cut_first(&self, cut: &PendingTruncation) -> bool {
-        matches!(cut.partition.config().bucket_mode(), BucketMode::Tiered | BucketMode::Paused)
-            && !matches!(cut.truncation, Truncation::Skip(_))
-            && self.metadata.image().uploads_mirrors()
-    }
+fn is_cut_first(cut: &PendingTruncation) -> bool {
+    matches!(cut.partition.config().bucket_mode(), BucketMode::Tiered | BucketMode::Paused)
+        && !matches!(cut.truncation, Truncation::Skip(_))
+}
 
+impl RemoteStorage {
     async fn cut_tiered_mirror(self: &Arc<Self>, cut: PendingTruncation) {
         let Some(log) = self.log_of(&cut.partition) else { return };
         let (storage, (done, end)) = (self.clone(), oneshot::channel::<()>());

@@ -199,7 +199,6 @@ impl Job<'_> {
             || manifest.is_empty()
             || !manifest.is_tiered()
             || manifest.is_regained
-            || !storage.metadata.image().uploads_mirrors()
         {
             return Ok(());
         }

@@ -193,8 +193,7 @@ impl RemoteStorage {
         if config.gives_up_evicted_records() {
             partition.in_term(term, |log, _| log.advance_start_offset(log.local_start_offset()));
         }
-        let Some(status) = partition.tier_status(term, self.upload_terms(partition, urgency))?
-        else {
+        let Some(status) = partition.tier_status(term, self.upload_terms(urgency))? else {
             return Ok(false);
         };
         let is_due = match term.duty {

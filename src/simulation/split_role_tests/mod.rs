@@ -3,6 +3,7 @@
 mod health;
 mod lag;
 mod metrics;
+mod releases;
 mod share_groups;
 mod transactions;
 
@@ -17,7 +18,7 @@ use ottla_controller::{
     BrokerHeartbeatParams, CreateTopicsParams, NewTopic, UnregisterControllerParams,
 };
 use ottla_net::{PeerConnector, PeerPool, PeerPurpose};
-use ottla_node::Node;
+use ottla_node::{Node, NodeOptions};
 use ottla_protocol::messages::{DescribeClusterRequest, MetadataRequest};
 use ottla_protocol::peer::PeerRequest;
 
@@ -56,31 +57,36 @@ fn client_pool(network: &SimNetwork, clock: &Clock) -> PeerPool {
     )
 }
 
+fn options_of(id: i32) -> NodeOptions {
+    let (role, listener) = match id {
+        CONTROLLER => ("controller", format!("CONTROLLER://{}:9093", ip(id))),
+        _ => ("broker", format!("PLAINTEXT://{}:9092", ip(id))),
+    };
+    let settings = [
+        ("node.id", &*id.to_string()),
+        ("process.roles", role),
+        ("listeners", &listener),
+        ("controller.listener.names", "CONTROLLER"),
+        ("controller.quorum.voters", "1@10.0.0.1:9093"),
+        ("log.dirs", "/data"),
+        // These tests stop coordinators that nobody is to replace.
+        ("offsets.topic.replication.factor", "1"),
+        ("transaction.state.log.replication.factor", "1"),
+        ("share.coordinator.state.topic.replication.factor", "1"),
+    ];
+    let mut options = node_options(&settings, "unused");
+    options.topics.clear();
+    options
+}
+
 impl TestCluster {
     async fn start() -> Self {
         let network = SimNetwork::new(Random::seeded(1), Duration::ZERO);
         let clock = Clock::simulated(NOW_MS);
         let mut nodes = BTreeMap::new();
         for id in 1..=4 {
-            let (role, listener) = match id {
-                CONTROLLER => ("controller", format!("CONTROLLER://{}:9093", ip(id))),
-                _ => ("broker", format!("PLAINTEXT://{}:9092", ip(id))),
-            };
-            let settings = [
-                ("node.id", &*id.to_string()),
-                ("process.roles", role),
-                ("listeners", &listener),
-                ("controller.listener.names", "CONTROLLER"),
-                ("controller.quorum.voters", "1@10.0.0.1:9093"),
-                ("log.dirs", "/data"),
-                // These tests stop coordinators that nobody is to replace.
-                ("offsets.topic.replication.factor", "1"),
-                ("transaction.state.log.replication.factor", "1"),
-                ("share.coordinator.state.topic.replication.factor", "1"),
-            ];
-            let mut options = node_options(&settings, "unused");
-            options.topics.clear();
-            nodes.insert(id, Node::start(options, host_env(&network, &clock, id)).await.unwrap());
+            let node = Node::start(options_of(id), host_env(&network, &clock, id)).await;
+            nodes.insert(id, node.unwrap());
         }
         let client = client_pool(&network, &clock);
         Self { network, clock, nodes, client }
@@ -144,7 +150,6 @@ async fn a_broker_lists_itself_when_all_are_fenced() {
             metadata_offset: broker_epoch,
             wants_fence: true,
             wants_shutdown: false,
-            reports_logs: true,
         };
         assert!(controller.handle.submit(heartbeat).await.unwrap().unwrap().is_fenced);
     };

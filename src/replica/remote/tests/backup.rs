@@ -10,13 +10,6 @@ use ottla_protocol::records::metadata::{
     MetadataRecord, PartitionMirror, RegisterBrokerRecord, RestorePoint,
 };
 
-/// Its uploads end at the last stable offset.
-pub(super) fn mixed_setup(policy: &str) -> TieredSetup {
-    let mut setup = setup(policy);
-    setup.records.push(bucket_format(1));
-    setup
-}
-
 pub(super) fn setup(policy: &str) -> TieredSetup {
     let mut setup = TieredSetup::default();
     setup.config.topic_defaults.bucket_use = BucketUse::Backup;
@@ -283,7 +276,7 @@ async fn a_key_that_was_deleted_in_an_outage_does_not_return_with_a_lost_segment
 async fn a_value_comes_back_if_damage_takes_the_marker_of_the_transaction_that_displaced_it() {
     // An interrupted first pass leaves 0. The log ends before the bucket, or with it.
     for (first_dirty_offset, kept_bytes) in [(3, 1500), (3, 2500), (0, 1500), (0, 2500)] {
-        let it = mixed_setup("compact").start().await;
+        let it = setup("compact").start().await;
         it.write("t").await;
         it.begin_txn(1).await;
         it.write("abc").await;
@@ -319,7 +312,7 @@ async fn a_value_comes_back_if_the_bucket_has_nothing_of_the_transaction_that_di
 
 #[tokio::test(start_paused = true)]
 async fn damage_beyond_the_bucket_aborts_no_transaction_that_the_cleaner_has_not_seen() {
-    let it = mixed_setup("compact").start().await;
+    let it = setup("compact").start().await;
     it.write("aab").await;
     it.compact().await;
     it.begin_txn(1).await;
@@ -391,7 +384,7 @@ async fn uploads_go_on_during_a_pass_although_a_small_chunk_has_a_purged_tombsto
 
 #[tokio::test(start_paused = true)]
 async fn no_upload_is_tried_that_would_lack_a_marker_which_the_cleaner_has_relied_on() {
-    let it = mixed_setup("compact").start().await;
+    let it = setup("compact").start().await;
     it.settle().await;
     it.set_down(true);
     it.begin_txn(1).await;

@@ -201,13 +201,6 @@ async fn the_records_that_the_bucket_takes_back_keep_their_aborts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn beside_an_earlier_release_it_is_not() {
-    let it = closed(TieredNode::beside_earlier_release().await).await;
-    it.copy("abcdefghijk", 11).await;
-    assert_eq!((it.settle().await, it.in_bucket().await), ([0, 0, 11], 0..0));
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_crowded_disk_evicts_an_open_transaction_whose_marker_is_yet_to_be_copied() {
     let mut it = TieredSetup::default().start().await;
     it.begin_txn(7).await;

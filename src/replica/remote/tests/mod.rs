@@ -73,13 +73,6 @@ impl TieredNode {
         self.node.replicas.writer.write_markers(markers, Duration::ZERO).await;
     }
 
-    /// Its uploads end at the last stable offset.
-    async fn beside_earlier_release() -> Self {
-        let mut setup = TieredSetup::default();
-        setup.records.push(bucket_format(1));
-        setup.start().await
-    }
-
     /// The bucket has 20 records, of which the last two are local too.
     async fn with_history() -> Self {
         let it = TieredSetup::default().start().await;

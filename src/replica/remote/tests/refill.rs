@@ -1,6 +1,6 @@
 //! A repair from the backup leaves no less to read than there was, and no more than was not deleted.
 
-use super::backup::{lose_segment, mixed_setup, setup};
+use super::backup::{lose_segment, setup};
 use super::mirror::closed;
 use super::*;
 use crate::{
@@ -393,7 +393,7 @@ async fn a_log_is_not_compacted_while_it_awaits_its_backup() {
 
 #[tokio::test(start_paused = true)]
 async fn the_bucket_learns_of_an_abort_in_the_place_of_a_lost_commit() {
-    let it = mixed_setup("delete").start().await;
+    let it = setup("delete").start().await;
     it.write("ab").await;
     it.begin_txn(1).await;
     it.begin_txn(2).await;

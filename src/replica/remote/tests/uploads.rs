@@ -137,7 +137,7 @@ async fn a_deletion_frees_a_bucket_that_takes_no_chunk() {
 
 #[tokio::test(start_paused = true)]
 async fn no_chunk_shows_a_transaction_as_committed_before_its_marker_is_durable() {
-    let it = TieredNode::beside_earlier_release().await;
+    let it = TieredSetup::default().start().await;
     it.begin_txn(1).await;
     it.begin_txn(2).await;
     it.node.partition(0).with_log_mut(|log| log.flush().unwrap());
