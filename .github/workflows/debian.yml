@@ -37,7 +37,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # The suite `upgrade` builds earlier releases.
+          # The suite `upgrade` builds the previous release.
           fetch-depth: 0
           persist-credentials: false
       # Debian lacks these or has them too old. compat-tests/setup installs the rest.

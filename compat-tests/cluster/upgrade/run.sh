@@ -1,9 +1,9 @@
 #!/bin/bash
-# run.sh BINARY [PATTERN] : rolling upgrades from earlier versions, with the clients of `replication`
+# run.sh BINARY [PATTERN] : rolling upgrades from the previous release, with the clients of `replication`
 set -eu
 here=$(dirname "$(readlink -f "$0")")
 . "${here%/compat-tests/*}/compat-tests/support/env"
 LOAD_PROGRAMS=$("$COMPAT_TESTS/cluster/replication/setup.sh")
-EARLIER_BINARIES=$("$here/setup.sh")
-export LOAD_PROGRAMS EARLIER_BINARIES
+PREVIOUS_BINARY=$("$here/setup.sh")
+export LOAD_PROGRAMS PREVIOUS_BINARY
 MODULES=$COMPAT_TESTS/cluster/replication exec "$SUPPORT/cluster/launch" "$here/suite.py" "$@"

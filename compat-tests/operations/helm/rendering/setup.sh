@@ -9,6 +9,5 @@ micromamba create --yes --quiet --prefix "$room" --override-channels --channel c
 python3 -m venv "$room/python"
 "$room/python/bin/pip" -q --disable-pip-version-check install "PyYAML==$PYYAML"
 mkdir "$room/0.4.0"
-commit=$(grep -oP '\b0\.4\.0:\K\w+' <<< "$OTTLA_RELEASES")
-git -C "$REPOSITORY" archive "$commit:deploy/helm/ottla" | tar -x -C "$room/0.4.0"
+git -C "$REPOSITORY" archive "$OTTLA_OLD_CHART:deploy/helm/ottla" | tar -x -C "$room/0.4.0"
 touch "$room/complete"
