@@ -11,6 +11,7 @@ use crate::keys::table::RawConfig;
 use crate::lookup::is_visible;
 use crate::properties::{self, PropertyLine};
 use crate::static_config::{ConfigOrigin, StaticConfig};
+use ottla_base::common::decode_properties;
 use ottla_base::env::Files;
 
 /// The directory of the quorum's log, inside the metadata directory.
@@ -81,7 +82,7 @@ fn read_literally(sources: &StartupSources) -> StaticConfig {
 /// The lines of a log directory's `meta.properties`, or `None` if it cannot be read.
 pub(crate) fn read_meta_properties(files: &Files, dir: &str) -> Option<Vec<PropertyLine>> {
     let bytes = files.read(&Path::new(dir).join("meta.properties")).ok()?;
-    Some(properties::parse(&String::from_utf8_lossy(&bytes)))
+    Some(properties::parse(&decode_properties(&bytes).ok()?))
 }
 
 /// The directory that has the metadata log's, or `None` if the settings are invalid.
