@@ -2,7 +2,6 @@
 
 use super::startup::file;
 use crate::*;
-use ottla_base::env::Files;
 
 const VOTERS: &str = "controller.quorum.voters=1@a:1,2@b:2,3@c:3";
 

@@ -13,7 +13,7 @@ use ottla_base::common::{HostAndPort, format_address};
 
 const VOTERS_KEY: &str = "controller.quorum.voters";
 pub(crate) const INITIAL_CONTROLLERS_KEY: &str = "ottla.initial.controllers";
-const BOOTSTRAP_SERVERS_KEY: &str = "controller.quorum.bootstrap.servers";
+pub(crate) const BOOTSTRAP_SERVERS_KEY: &str = "controller.quorum.bootstrap.servers";
 /// The name of a controller listener on ZooKeeper's client port.
 pub const ZOOKEEPER_LISTENER: &str = "ZOOKEEPER";
 
