@@ -6,8 +6,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use uuid::Uuid;
-
 use super::brokers::ControllerSoftState;
 use super::create_topics::generate_topic_id;
 use super::error::{

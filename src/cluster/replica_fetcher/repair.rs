@@ -8,7 +8,6 @@ use super::fetcher::FETCH_VERSION;
 use crate::BrokerPeers;
 use ottla_base::common::BrokerId;
 use ottla_net::{PeerPool, PeerPurpose};
-use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData, ReplicaState};
 use ottla_protocol::wire::ResponseRecords;

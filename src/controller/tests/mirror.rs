@@ -5,9 +5,7 @@ use crate::error::MirrorError;
 use MirrorChange::{Close, CutOver, Declare, FailOver};
 use ottla_metadata::MetadataDelta;
 use ottla_protocol::messages::ottla_mirror::{SourcePartition, SourceTopic};
-use ottla_protocol::records::metadata::{
-    ConfigRecord, FeatureLevelRecord, MetadataRecord, RemoteStateRecord,
-};
+use ottla_protocol::records::metadata::{ConfigRecord, RemoteStateRecord};
 
 fn source(name: &str, id: u128, epochs: &[i32]) -> SourceTopic {
     let partitions = epochs.iter().map(|it| SourcePartition::default().with_leader_epoch(*it));
