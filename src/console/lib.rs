@@ -8,7 +8,7 @@
 //! - `visit.rs`: the user's rights and requests. `throttles.rs`: the user's quotas.
 //! - `memory.rs`: what forms and pages reserve.
 //! - `page.rs`: routes, replies and the layout. `params.rs`: queries, forms and paging.
-//! - `text.rs`: escaping and the formats of numbers. `parts.rs`: findings and charts.
+//! - `text.rs`: escaping and the formats of numbers. `parts.rs`: findings and charts. `diff.rs`: differences.
 //! - `topics/`, `records/`, `groups/`, `clients/`, `cluster/`, `transactions/`, `schemas/`, `access.rs`,
 //!   `broker_settings.rs`, `testing.rs`: the screens.
 //! - `survey/`: the sizes, rates and lags of the whole cluster.
@@ -34,6 +34,7 @@ mod audit;
 mod broker_settings;
 mod clients;
 mod cluster;
+mod diff;
 mod groups;
 mod memory;
 mod node;

@@ -105,3 +105,8 @@ impl Clock {
         tokio::time::timeout_at(self.base + deadline.0, future).await.ok()
     }
 }
+
+/// A deadline for a library that reads the system's clock itself, even in simulation.
+pub fn real_deadline_in(duration: Duration) -> std::time::Instant {
+    std::time::Instant::now() + duration
+}

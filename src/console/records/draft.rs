@@ -1,11 +1,9 @@
 //! A record as the form for sending has it. What was not edited keeps its exact bytes.
 
 use std::fmt;
-use std::time::Duration;
 
 use bytes::Bytes;
 use data_encoding::HEXLOWER_PERMISSIVE;
-use similar::TextDiff;
 
 use super::decoder::{
     Decoder, Encoding, as_text, bytes_of, decode_in_room, framed, hex, schema_header,
@@ -13,6 +11,7 @@ use super::decoder::{
 use super::json;
 use super::memory::Memory;
 use super::registry::RegisteredSchema;
+use crate::diff::{DIFF_LINE_BYTES, diff_lines};
 use crate::page::PageResult;
 use crate::text::indent_json;
 use crate::{PageError, Params};
@@ -25,9 +24,6 @@ use ottla_schema::SchemaType;
 const EDITED_BYTES_MAX: usize = 256 << 10;
 const HEADERS_MAX: usize = 10_000;
 const HEX_PREFIX: &str = "hex:";
-const DIFF_TIME: Duration = Duration::from_millis(200);
-/// What comparing two texts takes for each of their lines.
-const DIFF_LINE_BYTES: usize = 128;
 
 #[derive(Clone, PartialEq)]
 pub enum DraftFormat {
@@ -167,13 +163,10 @@ impl Draft {
             let is_second_half = end == "\n" && original[..at].ends_with('\r');
             (!is_second_half).then(|| if original[at..].starts_with("\r\n") { "\r\n" } else { end })
         }));
-        let mut lines = self.text.split_inclusive('\n');
+        let [old, new] = [&plain, &self.text].map(|it| Vec::from_iter(it.split_inclusive('\n')));
         let mut text = String::new();
-        for change in TextDiff::configure().timeout(DIFF_TIME).diff_lines(&plain, &self.text).ops()
-        {
-            for (index, line) in
-                (change.old_range().start..).zip(lines.by_ref().take(change.new_range().len()))
-            {
+        for change in diff_lines(&old, &new) {
+            for (index, line) in (change.old_range().start..).zip(&new[change.new_range()]) {
                 match line.strip_suffix('\n') {
                     Some(content) => text.extend([content, ends[index.min(ends.len() - 1)]]),
                     None => text.push_str(line),

@@ -5,13 +5,13 @@
 mod registration;
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use askama::Template;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use similar::{ChangeTag, TextDiff};
+use similar::ChangeTag;
 
+use crate::diff::{DIFF_LINE_BYTES, diff_lines};
 use crate::page::{PageResult, Route};
 use crate::params::Pager;
 use crate::query::QueryRoute;
@@ -23,14 +23,10 @@ use ottla_registry::referenced_subject;
 use ottla_security::{AclOperation, Resource};
 use registration::{Candidate, Verdict, may_register, test_successor};
 
-/// After this long, a difference is no longer the shortest one.
-const DIFF_TIME: Duration = Duration::from_millis(200);
 const LINES_MAX: usize = 5000;
 const LINKS_MAX: usize = 50;
 /// The most that indenting adds at a bracket, a comma or a colon.
 const INDENT_BYTES_MAX: usize = 32;
-/// What comparing takes for each line.
-const DIFF_LINE_BYTES: usize = 96;
 
 pub const ROUTES: &[Route] = &[
     Route::get("schemas", list),
@@ -219,8 +215,8 @@ fn differences<'a>(
     let _memory = visit.reserve(DIFF_LINE_BYTES * line_count)?;
     let old = Vec::from_iter(old.lines());
     let new = Vec::from_iter(new.lines());
-    let diff = TextDiff::configure().timeout(DIFF_TIME).diff_slices(&old, &new);
-    let changes = diff.ops().iter().flat_map(|it| it.iter_changes(&old, &new));
+    let steps = diff_lines(&old, &new);
+    let changes = steps.iter().flat_map(|it| it.iter_changes(&old, &new));
     Ok(Vec::from_iter(changes.take(LINES_MAX + 1).map(|change| {
         let element = match change.tag() {
             ChangeTag::Equal => "span",
