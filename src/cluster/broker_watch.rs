@@ -9,11 +9,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use tokio_util::task::AbortOnDropHandle;
-
 use super::RETRY_DELAY_MAX;
 use super::client::LocalController;
 use super::raft_transport::to_io_error;
+use ottla_base::env::AbortOnDropHandle;
 use ottla_base::machine::Journal;
 use ottla_config::SecurityProtocol;
 use ottla_controller::FenceBrokerParams;

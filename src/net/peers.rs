@@ -12,12 +12,11 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::io::AsyncReadExt;
 use tokio::sync::Semaphore;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::peer_connection::{PeerConnection, PeerError, Succession};
 use super::{PeerConnector, PeerPurpose};
 use ottla_base::common::lock;
-use ottla_base::env::{Clock, Instant, spawn_from_library};
+use ottla_base::env::{AbortOnDropHandle, Clock, Instant, spawn_from_library};
 use ottla_protocol::peer::PeerRequest;
 
 /// How long the connections of a burst stay open. They occupy the other node's reserve.

@@ -5,7 +5,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use tokio::sync::Notify;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::controller_link::ControllerLink;
 use super::coordinators::Coordinators;
@@ -21,7 +20,7 @@ use crate::ports::listeners::BoundListener;
 use crate::ports::socket_server::SocketServer;
 use crate::security::authorizer;
 use ottla_base::common::millis;
-use ottla_base::env::{Instant, Tasks};
+use ottla_base::env::{AbortOnDropHandle, Instant, Tasks};
 use ottla_base::telemetry::{RateLimit, ScrapedMetric};
 use ottla_broker::Broker;
 use ottla_broker::activity::Activity;

@@ -6,13 +6,13 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
 use super::NodeContext;
 use super::controller_server::{abort_on_unreadable_record, client_for};
 use super::error::NodeError;
 use crate::directories::membership;
+use ottla_base::env::AbortOnDropHandle;
 use ottla_broker::ControllerApis;
 use ottla_cluster::{ControllerClient, MetadataObserver};
 use ottla_metadata::Publisher;

@@ -3,8 +3,6 @@
 
 use std::sync::Arc;
 
-use tokio_util::task::AbortOnDropHandle;
-
 use arc_swap::ArcSwap;
 
 use super::error::NodeError;
@@ -18,7 +16,7 @@ use crate::directories::metadata_dir::{ImportRollback, MetadataDir};
 use crate::ports::listener_group::ListenerGroup;
 use crate::ports::listeners::BoundListener;
 use crate::security::authorizer;
-use ottla_base::env::{FileLock, Instant};
+use ottla_base::env::{AbortOnDropHandle, FileLock, Instant};
 use ottla_base::machine::{JournalBatch, Runtime};
 use ottla_broker::{ControllerApis, ControllerDispatcher};
 use ottla_cluster::{ControllerClient, LocalController, RaftTransport};

@@ -11,7 +11,7 @@ use openraft::{AsyncRuntime, BasicNode, OptionalSend, TokioRuntime};
 use uuid::Uuid;
 
 use ottla_base::common::Offset;
-use ottla_base::env::{Random, spawn_from_library};
+use ottla_base::env::{JoinHandle, Random, spawn_from_library};
 
 /// Identifies a quorum member. The directory id makes a node with a wiped disk a new member.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -138,7 +138,7 @@ type Tokio = TokioRuntime;
 
 impl AsyncRuntime for RaftRuntime {
     type JoinError = <Tokio as AsyncRuntime>::JoinError;
-    type JoinHandle<T: OptionalSend + 'static> = <Tokio as AsyncRuntime>::JoinHandle<T>;
+    type JoinHandle<T: OptionalSend + 'static> = JoinHandle<T>;
     type Sleep = <Tokio as AsyncRuntime>::Sleep;
     type Instant = <Tokio as AsyncRuntime>::Instant;
     type TimeoutError = <Tokio as AsyncRuntime>::TimeoutError;

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
 use super::cleaner::LogCleaner;
@@ -21,7 +20,7 @@ use super::replicas::{Replicas, ReplicasConfig};
 use ottla_base::common::{
     BrokerId, Offset, ProducerEpoch, ProducerId, Quota, TopicId, VerificationGuard,
 };
-use ottla_base::env::{Clock, Env, Files, Net, Random, SimFiles, Tasks};
+use ottla_base::env::{AbortOnDropHandle, Clock, Env, Files, Net, Random, SimFiles, Tasks};
 use ottla_base::machine::Position;
 use ottla_base::telemetry::Metrics;
 use ottla_config::{BrokerConfig, TopicConfig};

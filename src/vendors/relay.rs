@@ -10,10 +10,9 @@ use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::sync::Semaphore;
-use tokio::task::JoinHandle;
 
 use ottla_base::common::{Failure, HostAndPort, format_address};
-use ottla_base::env::{Dialer, Env, Listener, Stream};
+use ottla_base::env::{Dialer, Env, JoinHandle, Listener, Stream};
 use ottla_base::telemetry::RateLimit;
 
 /// Further connections to a port wait in its backlog.

@@ -9,7 +9,7 @@
 //!   errors), `syncer` (many files at once).
 //! - Disks that are slow or hang: `disk`, `workers`, `call_timer`.
 //! - Network: `net`, `dialer`, `net_tls`, `net_wakeups`.
-//! - Tasks and threads: `tasks`, `job_thread`, `standby_thread`.
+//! - Tasks and threads: `tasks`, `task_handle`, `parallel`, `job_thread`, `standby_thread`.
 //! - Memory: `heap` (the allocator), `headroom` (the memory ceiling).
 //! - The process: `process`, `signals`, `signal_source`, `descriptors`, `container`, and `background_writer` for
 //!   stdout and stderr.
@@ -60,6 +60,7 @@ mod open_files;
 #[cfg_attr(windows, path = "windows/mod.rs")]
 #[expect(unsafe_code, reason = "some system calls have no safe wrapper")]
 mod os;
+mod parallel;
 mod pause;
 pub mod platform;
 #[cfg_attr(windows, path = "windows/process.rs")]
@@ -75,6 +76,7 @@ mod signal_source;
 mod signals;
 mod standby_thread;
 mod syncer;
+mod task_handle;
 mod tasks;
 mod trace_hash;
 mod uncached;
@@ -85,7 +87,7 @@ pub use background_writer::BackgroundWriter;
 #[cfg(any(test, feature = "testing"))]
 pub use branches::Branch;
 pub use call_timer::{CallTimer, DelayWatch, TimedCall};
-pub use clock::{Clock, Instant};
+pub use clock::{Clock, Instant, real_deadline_in};
 pub use dialer::{Dialer, Route};
 pub use disk::Disk;
 #[cfg(any(test, feature = "testing"))]
@@ -106,6 +108,7 @@ pub use net_links::{LinkState, SimNetwork, Traffic};
 #[cfg(any(test, feature = "testing"))]
 pub use net_sim::SimNet;
 pub use net_tls::TlsStream;
+pub use parallel::try_map_parallel;
 pub use pause::PauseSwitch;
 pub use random::Random;
 #[cfg(any(test, feature = "testing"))]
@@ -113,7 +116,8 @@ pub use scheduler::{Scheduler, SimProcess};
 pub use shortage::{is_resource_shortage, is_unreadable, too_many_open_files};
 pub use signals::{Signals, TerminationSignal};
 pub use syncer::{SyncedVolume, Syncer};
-pub use tasks::{Tasks, spawn_from_library, try_map_parallel};
+pub use task_handle::{AbortOnDropHandle, JoinHandle};
+pub use tasks::{Tasks, spawn_from_library};
 #[cfg(any(test, feature = "testing"))]
 pub use trace_hash::TraceHash;
 pub use uncached::BLOCK_BYTES;

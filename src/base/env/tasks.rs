@@ -6,15 +6,15 @@
 use std::future::{Future, poll_fn};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::runtime::Handle;
 #[cfg(any(test, feature = "testing"))]
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 
 use super::job_thread::{JobThread, PoolThread};
 use super::pause::{PauseSwitch, govern};
@@ -23,8 +23,8 @@ use super::random::Random;
 #[cfg(any(test, feature = "testing"))]
 use super::scheduler::{SimProcess, SimThread};
 use super::standby_thread::StandbyThread;
+use super::task_handle::{BoxedResult, JoinHandle, box_result};
 use super::workers::{SocketId, WorkerLeave, Workers};
-use crate::common::lock;
 
 #[cfg(any(test, feature = "testing"))]
 const BLOCKING_DELAY_US_MAX: u64 = 3_000;
@@ -62,8 +62,13 @@ enum ProcessMode {
     Simulated(Arc<watch::Sender<bool>>, Random),
 }
 
-/// With the type of its work erased, the code of a task is compiled once for each type of result.
-pub(super) type BoxedWork<T> = std::pin::Pin<Box<dyn Future<Output = T> + Send>>;
+/// With the types of its work and its result erased, the code of a task is compiled once.
+pub(super) type BoxedWork<T = BoxedResult> = std::pin::Pin<Box<dyn Future<Output = T> + Send>>;
+type Task = tokio::task::JoinHandle<BoxedResult>;
+
+fn box_work(work: impl Future<Output: Send + 'static> + Send + 'static) -> BoxedWork {
+    Box::pin(work.map(box_result))
+}
 
 struct RunningTaskGuard(Arc<TaskCounts>);
 
@@ -194,11 +199,15 @@ impl Tasks {
     where
         F: Future<Output: Send + 'static> + Send + 'static,
     {
+        JoinHandle::new(self.spawn_boxed_data(socket, box_work(work)))
+    }
+
+    fn spawn_boxed_data(&self, socket: Option<SocketId>, work: BoxedWork) -> Task {
+        let mut work = govern(self.pause_switch(), work);
         #[cfg(any(test, feature = "testing"))]
         if let Some(owner) = &self.owner {
-            return owner.spawn(SimThread::Pool, self.govern(work));
+            return owner.spawn(SimThread::Pool, work);
         }
-        let mut work = self.govern(work);
         if let Some(workers) = &self.workers {
             work = Box::pin(workers.clone().track(socket, work));
         }
@@ -209,11 +218,16 @@ impl Tasks {
     where
         F: Future<Output: Send + 'static> + Send + 'static,
     {
+        JoinHandle::new(self.spawn_boxed_control(box_work(work)))
+    }
+
+    fn spawn_boxed_control(&self, work: BoxedWork) -> Task {
+        let work = govern(self.pause_switch(), work);
         #[cfg(any(test, feature = "testing"))]
         if let Some(owner) = &self.owner {
-            return owner.spawn(SimThread::Control, self.govern(work));
+            return owner.spawn(SimThread::Control, work);
         }
-        self.spawn_on(&self.control, self.govern(work))
+        self.spawn_on(&self.control, work)
     }
 
     /// Spawns a control task without which the node would look alive but be of no use. If it
@@ -233,7 +247,7 @@ impl Tasks {
         }))
     }
 
-    fn spawn_on<T: Send + 'static>(&self, runtime: &Handle, work: BoxedWork<T>) -> JoinHandle<T> {
+    fn spawn_on(&self, runtime: &Handle, work: BoxedWork) -> Task {
         self.counts.running.fetch_add(1, Ordering::Relaxed);
         let guard = RunningTaskGuard(self.counts.clone());
         runtime.spawn(async move {
@@ -247,7 +261,7 @@ impl Tasks {
         &self,
         work: impl FnOnce() -> R + Send + 'static,
     ) -> JoinHandle<R> {
-        self.spawn_boxed_blocking(Box::new(work))
+        JoinHandle::new(self.spawn_boxed_blocking(Box::new(|| box_result(work()))))
     }
 
     /// Like [`Self::spawn_blocking`], for work that a simulation should not take for one step.
@@ -264,10 +278,7 @@ impl Tasks {
         self.spawn_blocking(|| work(&PoolThread))
     }
 
-    fn spawn_boxed_blocking<R: Send + 'static>(
-        &self,
-        work: Box<dyn FnOnce() -> R + Send>,
-    ) -> JoinHandle<R> {
+    fn spawn_boxed_blocking(&self, work: Box<dyn FnOnce() -> BoxedResult + Send>) -> Task {
         match &self.process {
             ProcessMode::Real => {
                 let queued = self.standby.as_ref().map(|standby| standby.register_job());
@@ -280,10 +291,11 @@ impl Tasks {
             #[cfg(any(test, feature = "testing"))]
             ProcessMode::Simulated(_, random) => {
                 let delay_us = random.below(BLOCKING_DELAY_US_MAX);
-                self.spawn_data(async move {
+                let delayed = async move {
                     tokio::time::sleep(Duration::from_micros(delay_us)).await;
                     work()
-                })
+                };
+                self.spawn_boxed_data(None, Box::pin(delayed))
             }
         }
     }
@@ -339,7 +351,11 @@ pub fn spawn_from_library<F>(work: F) -> JoinHandle<F::Output>
 where
     F: Future<Output: Send + 'static> + Send + 'static,
 {
-    let work = govern(PauseSwitch::current().as_ref(), Box::pin(work));
+    JoinHandle::new(spawn_boxed_from_library(box_work(work)))
+}
+
+fn spawn_boxed_from_library(work: BoxedWork) -> Task {
+    let work = govern(PauseSwitch::current().as_ref(), work);
     #[cfg(any(test, feature = "testing"))]
     if let Some((process, thread)) = SimProcess::current() {
         return process.spawn(thread, work);
@@ -347,90 +363,9 @@ where
     tokio::spawn(work)
 }
 
-/// Maps `items` on up to `threads` threads, including the calling one, and returns the results in
-/// input order. With one thread the items are processed sequentially.
-///
-/// # Errors
-/// Returns an error of `work`. Items that have not started by then are skipped.
-pub fn try_map_parallel<T: Send, R: Send, E: Send>(
-    threads: usize,
-    items: Vec<T>,
-    work: impl Fn(T) -> Result<R, E> + Sync,
-) -> Result<Vec<R>, E> {
-    if threads <= 1 || items.len() <= 1 {
-        return items.into_iter().map(work).collect();
-    }
-    let helpers = threads.min(items.len()) - 1;
-    let remaining = Mutex::new(items.into_iter().enumerate());
-    let failed = AtomicBool::new(false);
-    let next_item = || lock(&remaining).next();
-    let span = tracing::Span::current();
-    let worker = || {
-        let _entered = span.enter();
-        let mut results = Vec::new();
-        while let Some((index, item)) = next_item() {
-            if failed.load(Ordering::Relaxed) {
-                break;
-            }
-            let result = work(item);
-            failed.fetch_or(result.is_err(), Ordering::Relaxed);
-            results.push((index, result?));
-        }
-        Ok(results)
-    };
-    let mut results = std::thread::scope(|scope| {
-        // If a thread cannot be spawned, the others take over its share.
-        let spawn = |_| std::thread::Builder::new().spawn_scoped(scope, worker).ok();
-        let helpers: Vec<_> = (0..helpers).filter_map(spawn).collect();
-        let mut results = worker()?;
-        for helper in helpers {
-            let result = helper.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-            results.extend(result?);
-        }
-        Ok(results)
-    })?;
-    // Each thread's results are in order, and the stable sort only has to merge them.
-    results.sort_by_key(|(index, _)| *index);
-    Ok(results.into_iter().map(|(_, value)| value).collect())
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{Random, Tasks, try_map_parallel};
-    use std::sync::Barrier;
-    use std::sync::atomic::{AtomicUsize, Ordering};
-
-    #[test]
-    fn each_item_is_mapped_once_and_results_keep_their_order() {
-        for threads in [0, 1, 2, 7] {
-            let results =
-                try_map_parallel(threads, (0..100).collect(), |n: i32| Ok::<_, ()>(n * 2));
-            assert_eq!(results, Ok((0..100).map(|n| n * 2).collect()), "{threads} threads");
-            assert_eq!(try_map_parallel(threads, vec![], Ok::<i32, ()>), Ok(vec![]));
-        }
-    }
-
-    #[test]
-    fn the_requested_number_of_threads_run_concurrently() {
-        // The barrier opens only if three threads run concurrently.
-        let barrier = Barrier::new(3);
-        let results =
-            try_map_parallel(3, vec![(); 3], |()| Ok::<_, ()>(barrier.wait().is_leader()));
-        assert_eq!(results.map(|all| all.iter().filter(|first| **first).count()), Ok(1));
-    }
-
-    #[test]
-    fn the_first_error_stops_further_work() {
-        for threads in [1, 2] {
-            let started = AtomicUsize::new(0);
-            let results = try_map_parallel(threads, (0..1000).collect(), |n: i32| {
-                started.fetch_add(1, Ordering::Relaxed);
-                if n == 0 { Err("no") } else { Ok(n) }
-            });
-            assert_eq!(results, Err("no"), "{threads} threads");
-            assert!(threads > 1 || started.load(Ordering::Relaxed) == 1);
-        }
-    }
+    use super::{Random, Tasks};
 
     #[tokio::test]
     async fn the_panic_of_an_essential_task_aborts_the_process() {

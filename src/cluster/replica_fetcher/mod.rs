@@ -17,14 +17,13 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use tokio::sync::mpsc;
-use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
 use self::fetcher::Fetcher;
 use self::pacing::CatchUpPacer;
 use super::BrokerPeers;
 use ottla_base::common::{BrokerId, lock};
-use ottla_base::env::Env;
+use ottla_base::env::{AbortOnDropHandle, Env};
 use ottla_config::{BrokerConfig, is_throttled_replica};
 use ottla_metadata::{
     ConfigResourceType, Image, MetadataDelta, PartitionRegistration, Publisher, TopicImage,

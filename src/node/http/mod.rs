@@ -36,7 +36,6 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::serve::IncomingStream;
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
 
 use crate::test_control::TestControl;
 use connections::{ConnectionState, HttpConnections};
@@ -46,7 +45,7 @@ pub use health::{Health, HealthProbes, QuorumHealth};
 pub use login::{HttpLogin, HttpUsers, StoredCredentials};
 use login::{LoginGuard, require_login};
 pub use nodes::{ActionFuture, ActionOutcome, NodeAction, NodeControl};
-use ottla_base::env::{Env, Listener, Tasks};
+use ottla_base::env::{Env, JoinHandle, Listener, Tasks};
 use ottla_base::telemetry::Scrape;
 use renderer::{MetricsRenderer, stream_page};
 use tls::HttpStream;

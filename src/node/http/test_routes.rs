@@ -14,12 +14,11 @@ use axum::routing::{MethodRouter, any, post};
 use futures_util::{StreamExt, TryStreamExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::nodes::{error_response, json_response};
 use crate::test_control::{SeedOptions, SeedResult, TestControl, TestError};
 use ottla_base::common::{decode_text, quoted};
-use ottla_base::env::Tasks;
+use ottla_base::env::{AbortOnDropHandle, Tasks};
 
 /// Far above any rule or list of topics.
 const JSON_BYTES_MAX: usize = 1 << 20;

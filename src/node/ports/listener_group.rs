@@ -3,13 +3,11 @@
 
 use std::sync::{Arc, Mutex};
 
-use tokio::task::JoinHandle;
-
 use super::listeners::BoundListener;
 use crate::error::NodeError;
 use crate::{NodeContext, settings};
 use ottla_base::common::lock;
-use ottla_base::env::Instant;
+use ottla_base::env::{Instant, JoinHandle};
 use ottla_config::EndPoint;
 use ottla_net::{self as net, MemoryPool, ShutdownSignal, WarningRateLimits};
 use ottla_security::Authorizer;

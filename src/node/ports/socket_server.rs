@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Notify;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::listener_group::ListenerGroup;
 use super::listeners::{self, BoundListener};
 use crate::error::NodeError;
 use crate::{NodeContext, descriptors};
+use ottla_base::env::AbortOnDropHandle;
 use ottla_broker::{Broker, Dispatcher};
 use ottla_config::{BrokerConfig, EndPoint};
 use ottla_security::Authorizer;

@@ -9,10 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
-use tokio_util::task::AbortOnDropHandle;
-
 use ottla_base::common::lock;
-use ottla_base::env::{Env, Instant};
+use ottla_base::env::{AbortOnDropHandle, Env, Instant};
 use ottla_base::telemetry::{Metrics, ScrapedMetric};
 use ottla_broker::ConfigCheck;
 use ottla_config::{BrokerConfig, HTTP_LISTENER, SslKeys};

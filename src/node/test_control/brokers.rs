@@ -5,11 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::task::JoinHandle;
-use tokio_util::task::AbortOnDropHandle;
-
 use super::{TestControl, TestError};
 use ottla_base::common::{BrokerId, RetryBackoff, lock};
+use ottla_base::env::{AbortOnDropHandle, JoinHandle};
 use ottla_broker::Broker;
 use ottla_metadata::Image;
 use ottla_replica::Partition;

@@ -18,7 +18,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 use super::message::Request;
@@ -28,7 +27,7 @@ use super::{
     QuorumStorage, QuorumTransport, ReplicaKey, TransportFuture, VoterSource, WalWriteMode, codec,
 };
 use ottla_base::common::lock;
-use ottla_base::env::{Clock, Env, Files, Instant, Net, Random, SimFiles};
+use ottla_base::env::{Clock, Env, Files, Instant, JoinHandle, Net, Random, SimFiles};
 use ottla_base::machine::Journal;
 use ottla_base::machine::testing::simulated_env;
 

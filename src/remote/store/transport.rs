@@ -24,13 +24,12 @@ use tokio::io::BufReader;
 use tokio::sync::Notify;
 use tokio_rustls::TlsConnector;
 use tokio_util::either::Either;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::answer::Answer;
 use super::proxy::Proxy;
 use super::retry;
 use ottla_base::common::lock;
-use ottla_base::env::{Dialer, Env, Instant};
+use ottla_base::env::{AbortOnDropHandle, Dialer, Env, Instant};
 use ottla_security::http::HttpUrl;
 use ottla_security::tls::server_name;
 

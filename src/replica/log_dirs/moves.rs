@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::task::{JoinError, JoinHandle};
+use tokio::task::JoinError;
 use uuid::Uuid;
 
 use super::creation::NewLog;
@@ -24,8 +24,8 @@ use super::directory::{DeletedFiles, ManagedLogDir};
 use crate::error::{ReplicaClientError, ReplicaError};
 use crate::partition::{FutureLog, FutureLogRead, MoveError, Partition};
 use crate::topics::TopicTable;
-use ottla_base::common::{TokenBucket, TopicId, TopicPartition, lock};
-use ottla_base::env::{Env, try_map_parallel};
+use ottla_base::common::{CompactSort, TokenBucket, TopicId, TopicPartition, lock};
+use ottla_base::env::{Env, JoinHandle, try_map_parallel};
 use ottla_metadata::LOST_DIRECTORY_ID;
 use ottla_storage::{Log, LogDir, StorageError};
 
@@ -276,7 +276,7 @@ impl ReplicaMover {
             is_due.then_some((partition.topic_id, partition.index, id))
         };
         let mut pending = Vec::from_iter(self.partitions().filter_map(assignment));
-        pending.sort();
+        pending.compact_sort_by(Ord::cmp);
         pending
     }
 

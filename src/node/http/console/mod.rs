@@ -19,14 +19,13 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use tokio::sync::Semaphore;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::{HttpLogin, HttpRoutes, NodeControl, Peer};
 use crate::test_control::TestControl;
 use forms::{Form, FormReader, SMALL_FORM_BYTES};
 use origins::{check_host, check_own_page, is_fetched_by_other_site};
 use ottla_base::common::lock;
-use ottla_base::env::Env;
+use ottla_base::env::{AbortOnDropHandle, Env};
 use ottla_config::{BrokerConfig, ConsoleAccess};
 use ottla_console::{ConsoleNode, Frame, PageError, PageMemory, PageRequest, Params, Reply};
 use ottla_security::{ClientIdentity, Principal};

@@ -16,14 +16,13 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio_util::task::AbortOnDropHandle;
 
 use super::connections::HttpConnections;
 use super::guard::BrowserGuard;
 use super::login::CHALLENGE;
 use super::{HttpListener, HttpServer, Peer, TlsSource, text_of};
 
-use ottla_base::env::{Env, Listener};
+use ottla_base::env::{AbortOnDropHandle, Env, Listener};
 use ottla_broker::Broker;
 use ottla_config::BrokerConfig;
 use ottla_registry::{ApiError, Code, RegistryRequest, RegistryResponse, RouteKind};

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 use super::hosts::SimCluster;
@@ -11,7 +10,7 @@ use super::replication_scenarios::{three_brokers, watched_partition};
 use super::scenarios::{SECOND, run};
 use super::topology::ip;
 use super::{LEDGER_TOPIC, topics};
-use ottla_base::env::LinkState;
+use ottla_base::env::{JoinHandle, LinkState};
 
 const ROUND_TRIP: Duration = Duration::from_millis(200);
 /// The clients are as far away as the brokers, and each message has some jitter.

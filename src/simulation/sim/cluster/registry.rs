@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::task::JoinHandle;
 
 use super::client::ClusterClient;
 use super::hosts::SimCluster;
 use super::topology::{Topology, ip};
 use ottla_base::common::lock;
+use ottla_base::env::JoinHandle;
 use ottla_metadata::SCHEMAS_TOPIC;
 
 pub const SETTINGS: [(&str, &str); 2] =

@@ -15,7 +15,6 @@ use kafka_protocol::messages::{
     AlterShareGroupOffsetsRequest, ShareFetchRequest, ShareFetchResponse,
 };
 use kafka_protocol::protocol::StrBytes;
-use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 use super::super::client::topic_name;
@@ -26,7 +25,7 @@ use super::offsets::group_id;
 use super::topics;
 use super::topology::Topology;
 use ottla_base::common::{Offset, lock};
-use ottla_base::env::Instant;
+use ottla_base::env::{Instant, JoinHandle};
 use ottla_metadata::SHARE_TOPIC;
 
 const GROUP: &str = "workers";

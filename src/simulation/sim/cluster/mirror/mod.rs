@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::produce_request::TopicProduceData;
-use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 use super::client::{ClusterClient, Destination};
@@ -21,7 +20,7 @@ use super::topology::{Topology, ip};
 use super::workload::Consumer;
 use super::{RECOVERY_TIME, operator, pick, tiering, topics};
 use ottla_base::common::{Offset, ProducerEpoch, ProducerId, TopicId, lock};
-use ottla_base::env::{Env, LinkState};
+use ottla_base::env::{Env, JoinHandle, LinkState};
 use ottla_metadata::PartitionRegistration;
 use ottla_protocol::batch::{BatchProducer, HEADER_BYTES, batches, records};
 use ottla_protocol::messages::ottla_mirror::MirrorAppend;

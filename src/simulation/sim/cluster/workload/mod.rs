@@ -10,14 +10,13 @@ mod transactions;
 
 use std::time::Duration;
 
-use tokio::task::JoinHandle;
-
 use super::hosts::SimCluster;
 use super::model::PartitionKey;
 use super::offsets::{OffsetCommitter, fetch_offset_in};
 use super::topics::TopicOwner;
 use super::{LEDGER_TOPIC, RECOVERY_TIME, operator, topics};
 pub use consumer::Consumer;
+use ottla_base::env::JoinHandle;
 use ottla_metadata::GROUP_TOPIC;
 use producer::{Delivery, Producer};
 use transactions::TxnProducer;
