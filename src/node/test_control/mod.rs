@@ -6,7 +6,7 @@
 //!
 //! `brokers.rs` has what all calls do with the brokers.
 //! `faults.rs` has the faults and the journal, `outage.rs` pauses nodes, and `release.rs` has `--as-kafka`.
-//! `records/` seeds and reads topics, and `advance.rs` lets time pass. `seeded_tests.rs` tests both.
+//! `records/` seeds and reads topics, and `advance.rs` lets time pass. `simulation/seeding_tests.rs` tests both.
 //! `groups/` has the calls about a running group. Like reading, they use `wait.rs` and `leaders.rs`.
 //! `reset.rs`, `snapshot.rs` and `restore.rs` work while `hold.rs` holds the clients; `snapshot_store.rs` has the files.
 //! `share_groups.rs` has what those three do with share groups, and `setup.rs` what only a fork takes.
@@ -24,8 +24,6 @@ mod records;
 mod release;
 mod reset;
 mod restore;
-#[cfg(test)]
-mod seeded_tests;
 mod setup;
 mod share_groups;
 mod snapshot;

@@ -20,7 +20,7 @@
 //! To run any range of seeds:
 //!
 //! ```text
-//! OTTLA_SIM_SEEDS=FIRST..END cargo test --release -p ottla-simulation sim::seeds::simulation_of_many -- --ignored
+//! OTTLA_SIM_SEEDS=FIRST..END cargo test --release -p ottla-simulation -F sim sim::seeds::simulation_of_many -- --ignored
 //! ```
 
 mod client;

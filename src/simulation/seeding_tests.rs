@@ -1,20 +1,21 @@
 //! Seeding and `advance` on a simulated node, judged by what its logs hold.
 
 use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream;
 
-use super::advance::AdvanceParams;
-use super::records::Record;
-use super::{PauseParams, ResetParams, SnapshotParams, TestControl, TestError};
-use crate::testing::{Settings, node_options};
-use crate::{Node, NodeError, TopicList};
+use crate::testing::{NOW_MS, Settings, node_options};
 use ottla_base::env::{Env, Files, Random, Tasks};
+use ottla_node::{
+    AdvanceParams, Node, NodeError, PauseParams, Record, ResetParams, SnapshotParams, TestControl,
+    TestError, TopicList,
+};
 use ottla_protocol::batch::{self, batches, records};
 
-const NOW_MS: i64 = 1_700_000_000_000;
+const TEST_DIR: &str = "/data/.ottla-test";
 const DAY_MS: u64 = 86_400_000;
 
 async fn try_start(files: Files, topics: &str, settings: Settings<'_>) -> Result<Node, NodeError> {
@@ -182,10 +183,8 @@ async fn more_than_fits_in_memory_is_spread_over_the_partitions_and_leaves_no_fi
     let mut all = numbers.concat();
     all.sort_unstable();
     assert!(all.into_iter().eq(0..2400));
-    let control = control(&node);
-    assert!(
-        !control.env.files.list(&control.dir).unwrap().iter().any(|it| it.name.ends_with(".spool"))
-    );
+    let entries = node.broker().env.files.list(TEST_DIR.as_ref()).unwrap();
+    assert!(!entries.iter().any(|it| it.name.ends_with(".spool")));
 }
 
 #[tokio::test(start_paused = true)]
@@ -200,13 +199,12 @@ async fn a_seed_file_is_applied_once_per_data_directory() {
     let error = start().await.err().unwrap().to_string();
     assert!(error.contains("seed file /seeds/s: line 2: unknown field \"topik\""), "{error}");
     files.write("/seeds/s".as_ref(), br#"{"topic":"t","value":1}"#).unwrap();
-    let mut dir = Default::default();
     for _ in 0..2 {
         let node = restart().await.unwrap();
         assert_eq!(summary(&node, "t", 0), "-=1");
-        control(&node).dir.clone_into(&mut dir);
         node.shut_down(Duration::from_secs(5)).await.unwrap();
     }
+    let dir = Path::new(TEST_DIR);
     files.rename(&dir.join("seed.done"), &dir.join("seed.begun")).unwrap();
     let error = restart().await.err().unwrap().to_string();
     assert!(error.contains("seeded this data directory only in part"), "{error}");
@@ -223,7 +221,7 @@ async fn a_fork_that_ended_before_its_first_snapshot_keeps_its_seeded_records() 
     for _ in 0..2 {
         let node = try_start(files.clone(), "t:1", &settings).await.unwrap();
         assert_eq!(summary(&node, "t", 0), "-=1");
-        files.remove_dir_all(&control(&node).dir.join("start")).unwrap();
+        files.remove_dir_all(&Path::new(TEST_DIR).join("start")).unwrap();
         node.shut_down(Duration::from_secs(5)).await.unwrap();
         let Files::Sim(disk) = &files else { unreachable!() };
         disk.kill();
