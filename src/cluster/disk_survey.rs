@@ -1,10 +1,10 @@
 //! A broker's part in balancing: it measures its directories for the controller, and evens them out.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_base::common::{BrokerId, CompactSort, TopicPartition};
+use ottla_base::common::{BrokerId, CompactSort, IntoBTree, TopicPartition};
 use ottla_config::ReplicationKeys;
 use ottla_controller::{
     DiskReport, LogSize, PlanBroker, PlanPartition, PlanScope, PlanSpace, plan_replicas,
@@ -126,14 +126,14 @@ fn to_report(
     space.replica_bytes_max = rooms.min().unwrap_or(0);
     // A move between the directories has yet to take its room.
     let futures = dirs.iter().flat_map(|it| &it.logs).filter(|it| it.is_future);
-    let moving = BTreeSet::from_iter(futures.map(|it| &it.partition));
+    let moving = futures.map(|it| &it.partition).into_btree_set();
     space.take(
         logs.iter().filter(|it| moving.contains(&it.partition)).map(|it| it.size_bytes).sum(),
     );
     DiskReport {
         space,
         stray_bytes: dirs.iter().filter(|it| it.space.is_some()).map(|it| it.stray_bytes).sum(),
-        log_sizes: largest.collect(),
+        log_sizes: largest.into_btree_map(),
         other_log_bytes: logs.get(DiskReport::LOGS_MAX).map_or(0, |it| it.size_bytes),
     }
 }

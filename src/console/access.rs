@@ -7,6 +7,7 @@ use crate::params::Pager;
 use crate::text::NumberText;
 use crate::visit::Visit;
 use crate::{PageError, Params, memory};
+use ottla_base::common::CompactSort;
 use ottla_base::env::Reservation;
 use ottla_protocol::messages::{DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest};
 use ottla_security::{AclOperation, Resource};
@@ -93,7 +94,7 @@ fn show(visit: &Visit) -> PageResult {
         Rows { is_wanted, list: Vec::new(), size_bytes: 0, reservation: visit.reserve(0)? };
     (tab.rows)(visit, &mut found)?;
     let mut rows = found.list;
-    rows.sort();
+    rows.compact_sort_by(Ord::cmp);
     let (pager, has_authorizer) = (params.paginate(&mut rows), visit.node.authorizer.is_some());
     let address = crate::topics::Example::new(visit).map(|it| it.address).unwrap_or_default();
     let is_open_without_acl = visit.broker().config.load().security.allow_everyone_if_no_acl_found;

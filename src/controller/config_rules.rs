@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use super::config::{ConfigRules, ProposedConfigs};
 use super::error::{ControllerError, InvalidConfigError, InvalidRequestError};
-use ottla_base::common::{BrokerId, IntoBTree, lock};
+use ottla_base::common::{BrokerId, CompactSort, IntoBTree, lock};
 use ottla_config::{
     BrokerConfig, ConfigEntry, ConfigError, ConfigMap, ConfigType, DynamicScope, TopicConfig,
     broker_key, topic, validate_group_setting,
@@ -206,7 +206,7 @@ impl ConfigRules for KafkaConfigRules {
     fn describe_topic(&self, image: &Image, overrides: &Configs) -> Vec<ConfigEntry> {
         let mut entries = self.effective_config(image).describe_topic(overrides, &[]);
         // Unlike DescribeConfigs, Kafka's CreateTopics sorts them.
-        entries.sort_unstable_by(|left, right| left.name.cmp(&right.name));
+        entries.compact_sort_by(|left, right| left.name.cmp(&right.name));
         entries
     }
 

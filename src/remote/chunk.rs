@@ -103,7 +103,7 @@ impl ChunkDownload {
         // A late abort replaces one whose marker an election has cut.
         let mut txns = [self.late_aborts, footer.aborted_txns].concat();
         txns.retain(|it| it.first_offset < self.end_offset);
-        txns.sort_by_key(Transaction::key);
+        txns.compact_sort_by_key(Transaction::key);
         txns.dedup_by_key(|it| it.key());
         txns.retain(|it| !it.is_revoked);
         Ok(txns)

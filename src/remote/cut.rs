@@ -1,7 +1,7 @@
 //! Taking the end off a partition, because a mirror's source (D47) or a later leader lacks it. Those records
 //! may be on no disk anymore, so they are first copied to `cut/`, where they stay until the operator removes them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -15,7 +15,7 @@ use crate::moment::end_at;
 use crate::object::RemoteError;
 use crate::owner::{Bucket, TOPICS_FOLDER};
 use crate::past::Mark;
-use ottla_base::common::Offset;
+use ottla_base::common::{IntoBTree, Offset};
 use ottla_base::reached;
 use ottla_protocol::batch::{BatchHeader, batches, parse_txn_marker};
 
@@ -44,7 +44,7 @@ fn headers_below(chunk: &Bytes, offset: Offset) -> impl Iterator<Item = BatchHea
 /// The transactions whose abort markers are in `chunk`, before which `open_txns` were open.
 fn find_aborts(open_txns: &[Transaction], chunk: &Bytes) -> Vec<Transaction> {
     let mut first_offsets =
-        BTreeMap::from_iter(open_txns.iter().map(|it| (it.producer_id, it.first_offset)));
+        open_txns.iter().map(|it| (it.producer_id, it.first_offset)).into_btree_map();
     let mut aborts = Vec::new();
     for (header, batch) in batches(chunk).flatten().filter(|it| it.0.is_transactional()) {
         let (producer_id, offset) = (header.producer_id.0, header.base_offset);
@@ -105,7 +105,7 @@ impl PartitionFolder {
         mut producer_ids: BTreeSet<i64>,
     ) -> Result<Vec<Transaction>, RemoteError> {
         let known = manifest.open_txns.iter().filter(|it| it.first_offset < end);
-        let mut txns = BTreeMap::from_iter(known.map(|it| (it.producer_id, *it)));
+        let mut txns = known.map(|it| (it.producer_id, *it)).into_btree_map();
         while !producer_ids.is_empty() && end > manifest.start_offset {
             let chunk = self.read_at(manifest, end - 1).await?;
             for header in Vec::from_iter(headers_below(&chunk.batches, end)).iter().rev() {

@@ -1,13 +1,11 @@
 //! What the bucket has of one partition. No other place lists its chunks.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use prost::Message;
 
 use crate::object::RemoteError;
 use crate::past::{Mark, Past, Points};
-use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TxnEnd};
+use ottla_base::common::{IntoBTree, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TxnEnd};
 use ottla_config::TopicConfig;
 use ottla_protocol::batch::{BatchBuilder, BatchHeader, parse_txn_marker};
 
@@ -404,7 +402,7 @@ impl Manifest {
         aborts: &[Transaction],
         stable_offset: Offset,
     ) {
-        let markers = BTreeMap::from_iter(aborts.iter().map(|it| (it.key(), it.marker_offset)));
+        let markers = aborts.iter().map(|it| (it.key(), it.marker_offset)).into_btree_map();
         for txn in self.open_txns.iter_mut().filter(|it| it.first_offset >= stable_offset) {
             txn.is_undecided |= !markers.contains_key(&txn.key());
         }

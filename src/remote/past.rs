@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use prost::Message;
 
 use crate::manifest::Transaction;
-use ottla_base::common::Offset;
+use ottla_base::common::{CompactSort, Offset};
 
 /// Writers' clocks may differ by this much without being wrong.
 const CLOCK_SKEW_MS_MAX: i64 = 60_000;
@@ -171,7 +171,7 @@ impl PastNames {
                 known.version = known.version.max(name.version);
             }
         }
-        past.points.sort_unstable();
+        past.points.compact_sort_by(Ord::cmp);
         past
     }
 

@@ -11,7 +11,7 @@ use crate::manifest::{Entry, Manifest, ObjectKind};
 use crate::object::{RemoteError, crc_of_key, encode};
 use crate::past::{Past, PastNames, Points};
 use crate::store::{Precondition, retry};
-use ottla_base::common::Offset;
+use ottla_base::common::{CompactSort, Offset};
 use ottla_base::env::Clock;
 use ottla_config::Moment;
 
@@ -57,7 +57,7 @@ impl PartitionFolder {
         loop {
             let manifest = patiently(params, || self.manifest_at(params.moment)).await?;
             let mut losses = self.visit_all(&manifest, &mut sound_names, params).await?;
-            losses.sort_unstable_by_key(|it| it.offsets.start);
+            losses.compact_sort_by_key(|it| it.offsets.start);
             if !losses.iter().all(|it| suspects.contains(it)) {
                 suspects = losses;
                 continue;

@@ -3,13 +3,12 @@
 //! Replicas whose logs differ would copy or cut each other's records. So all brokers begin a
 //! [`LogRestore`] before the first replaces a log, and none ends it before the last has done so.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::log_dirs::DeletedFiles;
 use crate::partition::{FlushScope, Partition};
 use crate::replicas::Replicas;
-use ottla_base::common::{LeaderEpoch, Offset, TopicPartition};
+use ottla_base::common::{IntoBTree, LeaderEpoch, Offset, TopicPartition};
 use ottla_base::env::{Env, try_map_parallel};
 use ottla_metadata::is_internal_topic;
 use ottla_storage::{
@@ -181,7 +180,7 @@ impl Replicas {
     /// Writes the checkpoints of the directories of `partitions`, and touches no other disk. After a
     /// failure, housekeeping makes up for it.
     pub fn store_starts(&self, partitions: &[Arc<Partition>]) {
-        for dir_index in BTreeSet::from_iter(partitions.iter().map(|it| it.dir_index())) {
+        for dir_index in partitions.iter().map(|it| it.dir_index()).into_btree_set() {
             self.log_dirs.write_checkpoints_in(dir_index);
         }
     }

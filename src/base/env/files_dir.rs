@@ -12,6 +12,7 @@ use rustix::fd::OwnedFd;
 
 use super::files::{DirEntry, Files};
 use super::{os, platform};
+use crate::common::CompactSort;
 
 /// A file up to this size is read without asking for its size first.
 const SMALL_FILE_BYTES: usize = 512;
@@ -37,7 +38,7 @@ impl Files {
             entries.push(entry);
             ControlFlow::Continue(())
         })?;
-        entries.sort_by(|a, b| a.name.cmp(&b.name));
+        entries.compact_sort_by(|a, b| a.name.cmp(&b.name));
         Ok((Dir { descriptor, ..self.dir(path.to_owned()) }, entries))
     }
 

@@ -10,7 +10,7 @@ use std::sync::{Mutex, OnceLock};
 pub use tracing_subscriber::filter::LevelFilter as Level;
 use tracing_subscriber::filter::Targets;
 
-use crate::common::lock;
+use crate::common::{IntoBTree, lock};
 
 /// Name of the logger that all others inherit from.
 pub const ROOT: &str = "root";
@@ -90,7 +90,7 @@ impl Loggers {
         let modules = LOGGER_NAMES.iter().map(|(_, name)| (*name).to_owned());
         let fixed = ["ottla", "kafka.authorizer.logger"].map(str::to_owned);
         let names = modules.chain(fixed).chain(levels.keys().cloned());
-        names.map(|name| (name.clone(), effective_level(&levels, &name))).collect()
+        names.map(|name| (name.clone(), effective_level(&levels, &name))).into_btree_map()
     }
 
     /// Sets the level of a logger. With `None` the logger inherits its level again.
@@ -112,7 +112,7 @@ pub fn module_filter(targets: &Targets) -> Targets {
 fn explicit_levels(targets: &Targets) -> BTreeMap<String, Level> {
     let root = targets.default_level().unwrap_or(Level::OFF);
     let levels = targets.iter().map(|(name, level)| (name.to_owned(), level));
-    levels.chain([(ROOT.to_owned(), root)]).collect()
+    levels.chain([(ROOT.to_owned(), root)]).into_btree_map()
 }
 
 fn filter_for(levels: &BTreeMap<String, Level>) -> Targets {

@@ -15,7 +15,7 @@ use super::{
 use crate::items::{Extent, Item, request_items, response_items};
 use crate::test_hooks::is_from_node;
 use crate::{Broker, Role};
-use ottla_base::common::lock;
+use ottla_base::common::{CompactSort, lock};
 use ottla_base::env::Instant;
 use ottla_net::{ConnectionFailure, ConnectionObserver, ListenerInfo, Reply, ValidatedRequest};
 use ottla_protocol::api::ApiKey;
@@ -262,7 +262,7 @@ impl ClientObserver {
         entry.error_code = failures.iter().find_map(Failure::code).map_or(0, |code| code as i16);
         entry.total_us = (self.activity.clock.now() - start).as_micros() as u64;
         (entry.longest_us, entry.last_ms) = (entry.total_us, self.activity.now_ms());
-        entry.subjects.sort();
+        entry.subjects.compact_sort_by(Ord::cmp);
         lock(&self.activity.rings).add_request(&mut self.member, entry);
     }
 

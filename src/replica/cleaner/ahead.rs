@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{LogCleaner, LogToClean};
 use crate::partition::Partition;
-use ottla_base::common::TopicPartition;
+use ottla_base::common::{CompactSort, TopicPartition};
 use ottla_base::env::JobThread;
 use ottla_metadata::is_internal_topic;
 
@@ -28,7 +28,7 @@ impl LogCleaner {
         let is_enabled = self.settings.borrow().enable;
         let mut pending = self.topics.local_partitions();
         pending.retain(|it| is_enabled && it.is_cleanable() && !is_internal_topic(&it.topic));
-        pending.sort_by_key(|partition| partition.name());
+        pending.compact_sort_by_key(|partition| partition.name());
         while !pending.is_empty() {
             for partition in std::mem::take(&mut pending) {
                 let (cleaner, log) = (self.clone(), partition.clone());

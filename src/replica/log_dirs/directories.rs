@@ -20,7 +20,7 @@ use super::load::LoadedDirectories;
 use crate::disks::{Disks, JobOutcome};
 use crate::partition::{FlushScope, LogDescription, Partition};
 use crate::topics::TopicTable;
-use ottla_base::common::{Quota, TopicId, TopicPartition, millis};
+use ottla_base::common::{CompactSort, Quota, TopicId, TopicPartition, millis};
 use ottla_base::env::{DiskSpace, Env, Instant};
 use ottla_base::telemetry::{Metrics, RateLimit};
 use ottla_storage::{DiskError, Leftovers, Log, StorageError};
@@ -251,7 +251,7 @@ impl LogDirectories {
     ) -> Option<OnlineDirDescription> {
         let dir =
             self.get(dir_index).filter(|dir| !dir.is_offline() && !self.is_stalled(dir_index))?;
-        logs.sort_by(|a, b| a.partition.cmp(&b.partition));
+        logs.compact_sort_by(|a, b| a.partition.cmp(&b.partition));
         match self.disk_space(dir_index) {
             Ok(space) => Some(OnlineDirDescription {
                 reserve_bytes: dir.storage().reserve_bytes(),

@@ -20,7 +20,7 @@ use super::directories::{LogDirectories, NO_DIR};
 use super::directory::{ManagedLogDir, is_assigned_directory};
 use super::shutdown::CleanShutdown;
 use crate::partition::{FutureLog, LogPolicy, PartitionLogs, Refill, SharedLogConfig, Writer};
-use ottla_base::common::{LeaderEpoch, Offset, TopicId, TopicPartition};
+use ottla_base::common::{CompactSort, LeaderEpoch, Offset, TopicId, TopicPartition};
 use ottla_metadata::{LOST_DIRECTORY_ID, MetadataDelta, TopicImage};
 use ottla_protocol::batch::BatchHeader;
 use ottla_storage::{Cut, CutCause, Log};
@@ -425,7 +425,7 @@ impl LogClaim<'_> {
         let is_assigned = |log: &UnclaimedLog| self.assigned_index() == Some(log.dir_index);
 
         // A log that never had a record ranks last: it was created while the real log was missing.
-        logs.sort_by_key(|candidate| {
+        logs.compact_sort_by_key(|candidate| {
             let end_offset = candidate.log.end_offset();
             (end_offset == 0, !is_assigned(candidate), Reverse(end_offset))
         });
@@ -434,7 +434,7 @@ impl LogClaim<'_> {
         let authoritative = current.as_ref().filter(|log| is_assigned(log));
         logs.for_each(|duplicate| self.discard(&duplicate, authoritative));
 
-        futures.sort_by_key(|log| !is_assigned(log));
+        futures.compact_sort_by_key(|log| !is_assigned(log));
         let mut futures = futures.into_iter();
         let mut future = futures.next();
         if current.is_none() && (future.as_ref().is_some_and(is_assigned) || !may_be_offline) {

@@ -4,7 +4,6 @@
 //! If only syncs hang, the directory is reported as stalled, but serves from the page cache for as
 //! long as no request waits for them.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -12,7 +11,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::directories::LogDirectories;
-use ottla_base::common::lock;
+use ottla_base::common::{IntoBTree, lock};
 use ottla_base::env::{CallTimer, DelayWatch, Disk, DiskSpace, Instant};
 use ottla_base::reached;
 
@@ -294,7 +293,7 @@ impl LogDirectories {
             let spared = || {
                 let partitions = self.topics.local_partitions();
                 let kept = partitions.iter().filter(|it| !it.may_have_successor());
-                BTreeSet::from_iter(kept.map(|it| it.address()))
+                kept.map(|it| it.address()).into_btree_set()
             };
             workers.close_stuck_connections(&self.env.clock, CONNECTION_TIMEOUT, spared).await;
         }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
 use super::{CHUNK_BYTES_MAX, TierError};
-use ottla_base::common::{Offset, lock};
+use ottla_base::common::{CompactSort, Offset, lock};
 use ottla_base::env::{Env, Instant};
 use ottla_remote::Entry;
 use ottla_storage::ChunkFile;
@@ -125,7 +125,7 @@ impl ChunkCache {
         let unused = slots.by_key.iter().filter(|(_, it)| it.is_unused_for(Duration::ZERO, now));
         let mut unused =
             Vec::from_iter(unused.map(|(key, it)| (it.held_until, *key, it.size_bytes)));
-        unused.sort_unstable_by(|a, b| b.cmp(a));
+        unused.compact_sort_by(|a, b| b.cmp(a));
         let mut victims = Vec::new();
         while used_bytes > room_bytes {
             let (_, key, size_bytes) = unused.pop()?;

@@ -1,6 +1,5 @@
 //! Bringing a chunk into the cache. All readers share one download, which outlives them.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use super::cache::{CHUNKS_AHEAD_MAX, Outcome};
 use super::stand_in::{empty_batch, is_lost_object};
 use super::{RemoteLog, RemoteStorage, TierError};
 use crate::partition::BucketDuty;
-use ottla_base::common::{Offset, ProducerId};
+use ottla_base::common::{IntoBTree, Offset, ProducerId};
 use ottla_base::reached;
 use ottla_remote::{Entry, Manifest, Transaction};
 use ottla_storage::{AbortedTxn, ChunkFile};
@@ -200,7 +199,7 @@ impl RemoteStorage {
         });
         let (aborts, stable_offset) = reading.await?.ok_or(TierError::Postponed)?;
         let key = |txn: &AbortedTxn| (txn.first_offset, txn.producer_id);
-        let local = BTreeSet::from_iter(aborts.iter().map(key));
+        let local = aborts.iter().map(key).into_btree_set();
         txns.retain(|txn| !local.contains(&key(txn)));
         txns.extend(aborts);
         Ok(stable_offset)

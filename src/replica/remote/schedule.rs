@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use super::job::{Job, Urgency};
 use super::{RemoteLog, RemoteStorage, TierError};
 use crate::partition::{BucketDuty, TierStatus};
-use ottla_base::common::{Offset, doubled_delay, lock};
+use ottla_base::common::{CompactSort, IntoBTree, Offset, doubled_delay, lock};
 use ottla_base::env::Instant;
 use ottla_config::BucketMode;
 use ottla_remote::{Cleanup, RemoteError};
@@ -126,6 +126,9 @@ impl RemoteStorage {
         }
     }
 
+    // A future is compiled in each crate that runs it (D26). This leaves the jobs to `node`, which
+    // runs them too, so that their 300 KB are not compiled twice.
+    #[inline]
     fn start_jobs(self: &Arc<Self>, dir_index: usize) {
         let keys = &self.config.load().remote;
         self.copy_throttle.set_rate(keys.copy_bytes_per_second);
@@ -141,11 +144,11 @@ impl RemoteStorage {
             Vec::from_iter(self.topics.partitions_in(dir_index).filter_map(|it| self.log_of(&it)));
         // A job may have begun a newer term of one of them, whose entry has the turn.
         let keys = logs.iter().map(|it| (it.partition.topic_id, it.partition.index));
-        let keys = std::collections::BTreeSet::from_iter(keys);
+        let keys = keys.into_btree_set();
         lock(&self.logs)
             .retain(|key, it| it.partition.dir_index() != dir_index || keys.contains(key));
         // Under a quota, the partitions take turns.
-        logs.sort_by_cached_key(|log| lock(&log.progress).last_upload);
+        logs.compact_sort_by_key(|log| lock(&log.progress).last_upload);
         for log in logs {
             let is_due = self.has_work(&log, urgency).unwrap_or_else(|error| {
                 self.handle_disk_error(&log, &error);

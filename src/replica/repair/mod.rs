@@ -10,7 +10,6 @@ mod scan;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
@@ -22,7 +21,7 @@ use crate::log_dirs::{DeletedFiles, LogDirectories};
 use crate::partition::{FlushScope, Partition, RepairSource, RewritePermit};
 use crate::remote::RemoteStorage;
 use crate::topics::TopicTable;
-use ottla_base::common::{BrokerId, Offset, TopicId};
+use ottla_base::common::{BrokerId, IntoBTree, Offset, TopicId};
 use ottla_base::env::{Env, Instant};
 use ottla_base::reached;
 use ottla_base::telemetry::Metrics;
@@ -154,7 +153,7 @@ impl LogRepairer {
     /// Lists the marked segments, and keeps what is `known` about them.
     fn collect_jobs(partitions: Vec<Arc<Partition>>, known: Vec<RepairJob>) -> Vec<RepairJob> {
         let key = |job: &RepairJob| (job.partition.topic_id, job.partition.index, job.base_offset);
-        let mut known: BTreeMap<_, _> = known.into_iter().map(|job| (key(&job), job)).collect();
+        let mut known = known.into_iter().map(|job| (key(&job), job)).into_btree_map();
         let mut jobs = Vec::new();
         for partition in partitions {
             let first = jobs.len();

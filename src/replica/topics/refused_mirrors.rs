@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ottla_base::common::{TopicName, lock};
+use ottla_base::common::{IntoBTree, TopicName, lock};
 use ottla_base::env::Instant;
 
 /// A tool that still wants the topic asks again within this time.
@@ -35,6 +35,6 @@ impl RefusedMirrors {
     pub fn reasons(&self, now: Instant) -> BTreeMap<TopicName, Arc<str>> {
         let mut refusals = lock(&self.0);
         refusals.retain(|_, it| now - it.time < AGE_MAX);
-        refusals.iter().map(|(topic, it)| (topic.clone(), it.reason.clone())).collect()
+        refusals.iter().map(|(topic, it)| (topic.clone(), it.reason.clone())).into_btree_map()
     }
 }

@@ -7,6 +7,7 @@ use super::{Schema, defaults};
 use crate::document::{Json, Members};
 use crate::limits::{Budget, deeper};
 use crate::{Fidelity, Result, java};
+use ottla_base::common::CompactSort;
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Form {
@@ -145,7 +146,7 @@ impl Printer<'_> {
     fn aliases(&self, annotations: &Annotations, spelling: impl Fn(&str) -> Json) -> Option<Json> {
         let mut aliases: Vec<_> = annotations.aliases.iter().map(String::as_str).collect();
         if self.is_normal() {
-            aliases.sort_unstable_by(|left, right| java::string_order(left, right));
+            aliases.compact_sort_by(|left, right| java::string_order(left, right));
         }
         (!aliases.is_empty()).then(|| Json::Array(aliases.into_iter().map(spelling).collect()))
     }

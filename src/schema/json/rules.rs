@@ -14,6 +14,7 @@ use crate::decimal::Decimal;
 use crate::document::Json;
 use crate::limits::{Budget, excerpt};
 use crate::{Result, SchemaError, java};
+use ottla_base::common::CompactSort;
 
 #[derive(Default)]
 pub struct Rules {
@@ -120,7 +121,7 @@ impl Rules {
             }
             rules.extend(properties(subschema));
             rules.extend(items(subschema));
-            rules.sort_by_key(|rule| matches!(rule, Rule::Unevaluated(..)));
+            rules.compact_sort_by_key(|rule| matches!(rule, Rule::Unevaluated(..)));
             rules.shrink_to_fit();
             this.has_unevaluated |= matches!(rules.last(), Some(Rule::Unevaluated(..)));
             this.subschemas.push(RuleSet { resource, rules });

@@ -10,6 +10,7 @@ use super::keywords::{self, Draft, Kind};
 use crate::document::Json;
 use crate::limits::{Budget, ENTRY_STEPS};
 use crate::{Result, java};
+use ottla_base::common::CompactSort;
 
 pub type ShapeId = usize;
 
@@ -154,7 +155,7 @@ impl<'a> Shapes<'a> {
                 ["properties", "patternProperties", "unevaluatedItems", "unevaluatedProperties"];
             let keys = subschema.json.members().map_or(0, |members| members.len());
             // The order in which Confluent takes them matters for a list of types.
-            rest.sort_by_key(|it| {
+            rest.compact_sort_by_key(|it| {
                 (last.iter().position(|name| *name == it.name), java::hash_bucket(it.name, keys))
             });
         } else {

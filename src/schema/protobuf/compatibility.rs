@@ -13,6 +13,7 @@ use super::tree::{
     Body, Field, File, Kind, Label, Message, PLACEHOLDER_SUFFIX, Scalar, label_name, scalar,
 };
 use super::{Result, Schema};
+use ottla_base::common::IntoBTree;
 
 const MESSAGES_MAX: usize = 100;
 
@@ -190,11 +191,7 @@ impl<'a> Comparison<'a> {
 
     fn oneofs(&mut self, pair: &Pair<'a>) -> Result<()> {
         let [read, written] = pair.messages.map(|message| {
-            message
-                .oneofs
-                .iter()
-                .map(|it| (&it.name, by_number(&it.fields)))
-                .collect::<BTreeMap<_, _>>()
+            message.oneofs.iter().map(|it| (&it.name, by_number(&it.fields))).into_btree_map()
         });
         for (name, old_fields) in written {
             let Some(new_fields) = read.get(name) else { continue };
@@ -306,11 +303,11 @@ fn is_overlooked(fields: Both<&Field>, shapes: Both<Shape>) -> bool {
 
 fn by_name<'a>(body: &'a Body, groups: &[&'a Message]) -> BTreeMap<&'a str, &'a Message> {
     let declared = body.messages.iter().filter(|it| !it.name.ends_with(PLACEHOLDER_SUFFIX));
-    declared.chain(groups.iter().copied()).map(|it| (it.name.as_str(), it)).collect()
+    declared.chain(groups.iter().copied()).map(|it| (it.name.as_str(), it)).into_btree_map()
 }
 
 fn by_number(fields: &[Field]) -> BTreeMap<i32, &Field> {
-    fields.iter().map(|field| (field.number, field)).collect()
+    fields.iter().map(|field| (field.number, field)).into_btree_map()
 }
 
 fn field_shape<'a>(names: &'a Names, scope: &str, field: &'a Field) -> Result<Shape<'a>> {

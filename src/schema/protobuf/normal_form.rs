@@ -17,6 +17,7 @@ use super::tree::{
     Value, scalar,
 };
 use crate::Fidelity;
+use ottla_base::common::CompactSort;
 
 /// Fails if a type is not defined.
 pub fn normalized(file: &File, names: &Names, fidelity: Fidelity) -> Result<File> {
@@ -26,7 +27,7 @@ pub fn normalized(file: &File, names: &Names, fidelity: Fidelity) -> Result<File
         file.syntax = Syntax::Unstated;
     }
     for paths in [&mut file.imports, &mut file.public_imports, &mut file.option_imports] {
-        paths.sort();
+        paths.compact_sort_by(Ord::cmp);
         paths.dedup();
     }
     scope.body(&mut file.body)?;
@@ -76,8 +77,8 @@ impl Scope<'_> {
     /// The first constant is the default, and the first of a number gives it its name in JSON.
     fn sort_constants(&self, constants: &mut [Constant]) {
         match constants {
-            [_, rest @ ..] if self.is_faithful() => rest.sort_by_key(|it| it.number),
-            _ => constants.sort_by(|a, b| (a.number, &a.name).cmp(&(b.number, &b.name))),
+            [_, rest @ ..] if self.is_faithful() => rest.compact_sort_by_key(|it| it.number),
+            _ => constants.compact_sort_by(|a, b| (a.number, &a.name).cmp(&(b.number, &b.name))),
         }
     }
 
@@ -95,12 +96,12 @@ impl Scope<'_> {
         }
         let counts = |field: &Field| self.is_faithful() || !field.is_group();
         message.oneofs.retain(|oneof| oneof.fields.iter().any(counts));
-        message.oneofs.sort_by_key(|oneof| oneof.fields[0].number);
+        message.oneofs.compact_sort_by_key(|oneof| oneof.fields[0].number);
         self.body(&mut message.body)
     }
 
     fn fields(&self, fields: &mut [Field]) -> Result<()> {
-        fields.sort_by_key(|field| (field.is_group(), field.number));
+        fields.compact_sort_by_key(|field| (field.is_group(), field.number));
         for field in fields {
             self.field_options(field)?;
             if let Kind::Named(name) = &field.kind
@@ -134,7 +135,7 @@ impl Scope<'_> {
         let verbatim = Vec::from_iter(field.options.extract_if(.., is_verbatim));
         self.options(&mut field.options)?;
         field.options.extend(verbatim);
-        field.options.sort_by(|a, b| a.name.cmp(&b.name));
+        field.options.compact_sort_by(|a, b| a.name.cmp(&b.name));
         Ok(())
     }
 
@@ -157,7 +158,7 @@ impl Scope<'_> {
                 statements.push(Ranges { ranges: vec![range], options: options.clone() });
             }
         }
-        statements.sort_by_cached_key(|statement| match &statement.ranges[0] {
+        statements.compact_sort_by_key(|statement| match &statement.ranges[0] {
             Range::Number(number) => (*number, String::new()),
             Range::Span(first, last) => (*first, last.to_string()),
             Range::Name(name) => (i32::MAX, name.clone()),
@@ -195,7 +196,7 @@ impl Scope<'_> {
             };
             options.push(Setting { is_custom: true, ..Setting::standard(name, value) });
         }
-        options.sort_by(|a, b| a.name.cmp(&b.name));
+        options.compact_sort_by(|a, b| a.name.cmp(&b.name));
         options.iter_mut().try_for_each(|option| match &mut option.value {
             Value::List(items) => items.iter_mut().try_for_each(|item| self.value(item)),
             value => self.value(value),
@@ -225,7 +226,7 @@ impl Scope<'_> {
                     }
                 }
                 members.retain(|member| member.1 != Value::List(Vec::new()));
-                members.sort_by(|a, b| a.0.cmp(&b.0));
+                members.compact_sort_by(|a, b| a.0.cmp(&b.0));
                 members.dedup_by(|a, b| a.0 == b.0);
             }
         }

@@ -2,6 +2,7 @@
 
 use super::clients::{ClientQuotas, UsageId};
 use super::table::QuotaKey;
+use ottla_base::common::CompactSort;
 use ottla_base::telemetry::{MetricsPage, ScrapedMetric};
 
 /// Clients choose their ids, so a page lists only this many usages, and no longer names.
@@ -35,7 +36,7 @@ impl ClientQuotas {
                 });
             }
         });
-        all.sort_unstable_by(|a, b| b.load.total_cmp(&a.load).then_with(|| a.id.cmp(&b.id)));
+        all.compact_sort_by(|a, b| b.load.total_cmp(&a.load).then_with(|| a.id.cmp(&b.id)));
         all.iter().take(USAGES_MAX).for_each(|gauges| gauges.put(page));
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use data_encoding::HEXLOWER;
+use ottla_base::common::CompactSort;
 use unicode_normalization::UnicodeNormalization;
 use x509_parser::asn1_rs::{Any, Class, FromDer, Oid, Tag, ToDer};
 use x509_parser::certificate::X509Certificate;
@@ -68,7 +69,7 @@ impl CanonicalName {
     pub fn of(name: &X509Name<'_>) -> Self {
         let parts = name.iter().map(|part| {
             let mut attributes: Vec<_> = part.iter().map(CanonicalAttribute::of).collect();
-            attributes.sort_unstable();
+            attributes.compact_sort_by(Ord::cmp);
             attributes
         });
         Self(parts.collect())

@@ -8,7 +8,7 @@ use crate::error::DiskError;
 use crate::formats::txn_index::AbortedTxn;
 use crate::reading::view::LogView;
 use crate::segments::batch_reader::HeaderReader;
-use ottla_base::common::{Offset, ProducerId};
+use ottla_base::common::{CompactSort, Offset, ProducerId};
 use ottla_protocol::batch::{BatchHeader, EndTxnMarker};
 
 /// The open transactions at the cleaner's current position in the log.
@@ -32,7 +32,7 @@ pub(super) struct MarkerDecision {
 impl CleanerTxnTracker {
     /// `aborted` lists the aborted transactions that overlap the range to be read.
     pub(super) fn new(mut aborted: Vec<AbortedTxn>) -> Self {
-        aborted.sort_by_key(|txn| std::cmp::Reverse(txn.first_offset));
+        aborted.compact_sort_by_key(|txn| std::cmp::Reverse(txn.first_offset));
         Self {
             upcoming_aborted: aborted,
             open_aborted: HashMap::new(),

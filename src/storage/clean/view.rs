@@ -11,7 +11,7 @@ use crate::reading::view::LogView;
 use crate::segments::batch_reader::HeaderReader;
 use crate::segments::sealed_segment::SealedSegment;
 use crate::writing::log::{Log, LogDirContext};
-use ottla_base::common::{Offset, ProducerEpoch, ProducerId};
+use ottla_base::common::{IntoBTree, Offset, ProducerEpoch, ProducerId};
 use ottla_protocol::batch::BatchHeader;
 
 /// The sealed segments and the offsets of a log at one point in time.
@@ -209,7 +209,7 @@ impl LastRecords {
             log.producers()
                 .iter_with_forgotten()
                 .map(|(id, producer)| (id, last(producer)))
-                .collect(),
+                .into_btree_map(),
         )
     }
 

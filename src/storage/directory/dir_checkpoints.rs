@@ -1,7 +1,7 @@
 //! Reading and writing the checkpoint files of a log directory: recovery points, high watermarks,
 //! log start offsets and cleaner offsets. One lock serializes all writers.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use super::log_dir::LogDir;
@@ -14,7 +14,7 @@ use crate::formats::file_names::{DirName, LogLocation, parse_dir};
 use crate::optional_files::read_if_exists;
 use crate::writing::flush::{FlushPlan, run_flush_plans};
 use crate::writing::log::Log;
-use ottla_base::common::{Offset, TopicPartition};
+use ottla_base::common::{IntoBTree, Offset, TopicPartition};
 use ottla_base::env::{DirEntry, Syncer};
 
 /// The checkpointed offsets of one log.
@@ -150,7 +150,7 @@ impl LogDir {
     ) -> Result<Replacements, DiskError> {
         self.resume_migration(rows)?;
         self.sync_deletions(rows)?;
-        let rows: BTreeMap<_, _> = rows.iter().map(|row| (&row.partition, row)).collect();
+        let rows = rows.iter().map(|row| (&row.partition, row)).into_btree_map();
         let offsets = |column: fn(&CheckpointRow) -> Option<Offset>| -> Vec<u8> {
             let rows =
                 rows.values().filter_map(|row| Some(OffsetRow(&row.partition, column(row)?)));

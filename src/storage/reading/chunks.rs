@@ -18,7 +18,7 @@ use crate::segments::batch_reader::HeaderReader;
 use crate::segments::segment::{ActiveSegment, BatchBounds, SEGMENT_BYTES_MAX};
 use crate::segments::segment_files::SegmentFiles;
 use crate::writing::log::LogDirContext;
-use ottla_base::common::Offset;
+use ottla_base::common::{CompactSort, Offset};
 use ottla_base::env::{OpenMode, if_found};
 use ottla_protocol::batch::{batches, compute_crc};
 
@@ -148,7 +148,7 @@ impl ChunkFile {
             self.segment.index_batch(&bounds, header.size_bytes() as u32, INDEX_INTERVAL_BYTES);
             self.end_offset = header.next_offset();
         }
-        aborted_txns.sort_by_key(|txn| txn.last_offset);
+        aborted_txns.compact_sort_by_key(|txn| txn.last_offset);
         // With these, a lookup stops at the first transaction after which none can overlap.
         let mut later_start = Offset::MAX;
         for txn in aborted_txns.iter_mut().rev() {

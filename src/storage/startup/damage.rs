@@ -11,7 +11,7 @@ use crate::formats::checkpoint::{CheckpointOffsets, decode_offsets};
 use crate::formats::clean_shutdown::CleanShutdownMarker;
 use crate::optional_files::{read_if_exists, remove_if_exists};
 use crate::writing::log::Log;
-use ottla_base::common::{TopicPartition, lock};
+use ottla_base::common::{CompactSort, TopicPartition, lock};
 use ottla_base::env::try_map_parallel;
 use ottla_base::reached;
 
@@ -105,7 +105,7 @@ impl LogDir {
             log.set_first_dirty_offset(log.first_dirty_offset().min(whole_until));
         }
         loaded.vanished.extend(damaged.into_keys());
-        loaded.vanished.sort();
+        loaded.vanished.compact_sort_by(Ord::cmp);
         loaded.vanished.dedup();
         let creation = self.recreate_vanished_logs(loaded, params);
         // After a failed fsync, the page cache may show a migration that the disk lacks.

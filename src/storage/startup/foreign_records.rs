@@ -14,7 +14,7 @@ use crate::formats::file_names::{FileKind, TMP_SUFFIX, parse_segment_file};
 use crate::segments::bad_blocks::copy_readable;
 use crate::segments::batch_reader::FileWindow;
 use crate::writing::log::LogDirContext;
-use ottla_base::common::Offset;
+use ottla_base::common::{CompactSort, Offset};
 use ottla_base::env::{File, Files, OpenMode};
 use ottla_protocol::batch::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES};
 
@@ -26,7 +26,7 @@ fn list_segments(files: &Files, dir: &Path) -> Result<Vec<(Offset, PathBuf)>, Di
             segments.push((base, dir.join(entry.name)));
         }
     }
-    segments.sort();
+    segments.compact_sort_by(Ord::cmp);
     Ok(segments)
 }
 

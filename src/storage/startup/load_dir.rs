@@ -1,6 +1,5 @@
 //! Loading all logs of a log directory at startup, in parallel.
 
-use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,7 +26,7 @@ use crate::writing::flush::run_flush_plans;
 use crate::writing::load::LogLoader;
 use crate::writing::log::{Log, LogConfig};
 use crate::writing::state::StateFile;
-use ottla_base::common::{Offset, TopicId, TopicPartition};
+use ottla_base::common::{IntoBTree, Offset, TopicId, TopicPartition};
 use ottla_base::env::{Dir, DirEntry, Files, OpenMode, Syncer, try_map_parallel};
 
 /// The arguments of [`LogDir::load`].
@@ -133,7 +132,7 @@ impl StartupCheckpoints {
         if found.count() == committed.clone().count() {
             return Vec::new();
         }
-        let present: BTreeSet<&TopicPartition> = logs.iter().map(|log| &log.partition).collect();
+        let present = logs.iter().map(|log| &log.partition).into_btree_set();
         committed.map(|(name, _)| name).filter(|name| !present.contains(*name)).cloned().collect()
     }
 }

@@ -14,7 +14,7 @@ use crate::formats::file_names::{
 };
 use crate::optional_files::remove_if_exists;
 use crate::writing::set_aside::SetAsideSegment;
-use ottla_base::common::Offset;
+use ottla_base::common::{CompactSort, IntoBTree, Offset};
 use ottla_base::env::{DirEntry, Files, OpenMode};
 use ottla_protocol::batch::BatchHeader;
 
@@ -126,7 +126,7 @@ fn keep_last_deletion_mark(
     let marks = names.iter().filter_map(|name| {
         Some((name.strip_prefix(DELETION_MARK_PREFIX)?.parse::<Offset>().ok()?, name))
     });
-    let mut marks = BTreeSet::from_iter(marks);
+    let mut marks = marks.into_btree_set();
     let last = marks.pop_last();
     marks.iter().try_for_each(|(_, name)| remove_if_exists(files, &dir.join(name)))?;
     Ok(last.map(|(offset, _)| offset))
@@ -154,7 +154,7 @@ fn remove_obsolete_files(
     };
     let mut names = Vec::with_capacity(listed.len());
     // `.cleaned` files are removed last: they are the evidence that the swap had not begun.
-    listed.sort_by_key(|entry| entry.name.ends_with(CLEANED_SUFFIX));
+    listed.compact_sort_by_key(|entry| entry.name.ends_with(CLEANED_SUFFIX));
     for entry in listed.into_iter().filter(|entry| !entry.is_dir) {
         let is_obsolete = [CLEANED_SUFFIX, DELETED_SUFFIX, TMP_SUFFIX]
             .iter()

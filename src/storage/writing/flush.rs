@@ -13,7 +13,7 @@ use crate::formats::file_names::{
     EPOCH_CHECKPOINT, FileKind, LogLocation, PARTITION_METADATA, segment_file_name,
 };
 use crate::segments::segment_files::SegmentFiles;
-use ottla_base::common::Offset;
+use ottla_base::common::{CompactSort, Offset};
 use ottla_base::env::{Disk, File, Files, OpenMode, SyncedVolume, Syncer, try_map_parallel};
 
 /// Files to sync, then temporary files to rename into place, then directories to sync.
@@ -140,7 +140,7 @@ pub fn run_flush_plans(syncer: &Syncer, plans: &[FlushPlan]) -> Result<(), DiskE
         }
     }
     let mut dirs: Vec<&PathBuf> = plans.iter().flat_map(|plan| &plan.dirs).collect();
-    dirs.sort();
+    dirs.compact_sort_by(Ord::cmp);
     dirs.dedup();
     dirs.into_iter().try_for_each(|dir| files.sync_dir(dir).context("sync", dir))?;
     let dir_plans: Vec<&FlushPlan> = plans.iter().filter(|plan| plan.syncs_partition_dir).collect();

@@ -21,7 +21,7 @@ use crate::segments::batch_reader::{PositionedHeader, find_batch};
 use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment_files::SegmentFiles;
 use crate::startup::foreign_records::copy_tail;
-use ottla_base::common::Offset;
+use ottla_base::common::{IntoBTree, Offset};
 
 /// How many unconfirmed cuts a log keeps, and for how long.
 const UNCONFIRMED_CUTS_MAX: usize = 16;
@@ -166,7 +166,7 @@ impl Log {
 
     /// Gives up the files that are no longer needed. The caller removes them.
     pub fn take_obsolete_cuts(&mut self, now_ms: i64) -> DeletedSegments {
-        let labels: BTreeSet<CutLabel> = self.set_aside.iter().map(|it| it.label).collect();
+        let labels = self.set_aside.iter().map(|it| it.label).into_btree_set();
         let is_obsolete = |it: &SetAsideSegment| match it.label {
             // Only a log that has reached its source's purges can tell them from a loss.
             CutLabel::Refetch { end_offset, .. } => {
@@ -181,7 +181,7 @@ impl Log {
                     || now_ms.saturating_sub(time_ms) > UNCONFIRMED_AGE_MS_MAX
             }
         };
-        let obsolete: BTreeSet<_> = self.set_aside.iter().copied().filter(is_obsolete).collect();
+        let obsolete = self.set_aside.iter().copied().filter(is_obsolete).into_btree_set();
         self.set_aside.retain(|it| !obsolete.contains(it));
         let mut files = Vec::new();
         for segment in obsolete {
@@ -244,7 +244,7 @@ impl Log {
     /// Returns `None` if there are none.
     pub fn committed_cuts(&self) -> Option<CommittedCuts> {
         let committed = self.set_aside.iter().copied().filter(SetAsideSegment::is_committed);
-        let segments = BTreeSet::from_iter(committed);
+        let segments = committed.into_btree_set();
         (!segments.is_empty()).then(|| CommittedCuts { location: self.location.clone(), segments })
     }
 

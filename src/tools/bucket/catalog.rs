@@ -7,7 +7,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::{REQUESTS_MAX, Site};
 use crate::{ToolError, ToolResult};
-use ottla_base::common::{TopicId, format_uuid};
+use ottla_base::common::{CompactSort, IntoBTree, TopicId, format_uuid};
 use ottla_config::Moment;
 use ottla_metadata::folder_id_of;
 use ottla_protocol::records::metadata::MetadataRecord;
@@ -44,7 +44,7 @@ pub fn topic_names(records: &[MetadataRecord]) -> BTreeMap<TopicId, String> {
         MetadataRecord::Topic(it) => Some((folder_id_of(it), it.name.to_string())),
         _ => None,
     });
-    topics.collect()
+    topics.into_btree_map()
 }
 
 impl Site {
@@ -81,7 +81,7 @@ impl Site {
         }
         let state = TopicState::Unknown;
         topics.extend(ids.into_iter().map(|id| StoredTopic { id, name: "-".to_owned(), state }));
-        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        topics.compact_sort_by(|a, b| a.name.cmp(&b.name));
         Ok(topics)
     }
 

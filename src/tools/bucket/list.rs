@@ -1,6 +1,5 @@
 //! `kafka-bucket list`
 
-use std::collections::BTreeMap;
 use std::pin::pin;
 
 use futures_util::{StreamExt, stream};
@@ -9,6 +8,7 @@ use super::Site;
 use super::catalog::TopicState;
 use crate::columns::Columns;
 use crate::{Output, ToolResult};
+use ottla_base::common::IntoBTree;
 use ottla_config::Moment;
 use ottla_remote::{Manifest, PartitionFolder, RemoteError};
 
@@ -65,7 +65,7 @@ pub async fn print_topics(site: &Site, out: &mut Output) -> ToolResult {
     let ids = Vec::from_iter(topics.iter().map(|it| it.id));
     let sizes =
         site.for_each_partition(&ids, async |it, _, _| measure(site, &it, &generations).await);
-    let mut sums = BTreeMap::from_iter(ids.iter().map(|id| (*id, Sizes::default())));
+    let mut sums = ids.iter().map(|id| (*id, Sizes::default())).into_btree_map();
     for (id, _, sizes) in sizes.await? {
         let sum = sums.entry(id).or_default();
         sum.bytes += sizes.bytes;

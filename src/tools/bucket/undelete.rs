@@ -13,7 +13,7 @@ use super::catalog::TopicState;
 use crate::admin::{Admin, Bootstrap, Commit, check_topic_name};
 use crate::mirror::undelete::{self, PastTopic};
 use crate::{Output, ToolError, ToolResult, ensure};
-use ottla_base::common::{Offset, TopicId, format_uuid};
+use ottla_base::common::{IntoBTree, Offset, TopicId, format_uuid};
 use ottla_base::machine::JournalRecord;
 use ottla_config::Moment;
 use ottla_metadata::{GROUP_TOPIC, Image, SCHEMAS_TOPIC, TopicImage, is_internal_topic};
@@ -218,7 +218,7 @@ async fn read_manifests(
             None => Ok(PastPartition { folder, manifest: survey.manifest }),
         }
     });
-    Ok(partitions.await?.into_iter().map(|(_, index, it)| (index, it)).collect())
+    Ok(partitions.await?.into_iter().map(|(_, index, it)| (index, it)).into_btree_map())
 }
 
 /// Partitions may have been added and uploaded since the metadata was.

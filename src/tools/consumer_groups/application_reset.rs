@@ -14,7 +14,7 @@ use super::streams_topics::{self, has_generated_name};
 use crate::admin::{Admin, Bootstrap, EARLIEST, LATEST, RequestTarget, str_bytes};
 use crate::options::{COMMAND_CONFIG, OptionSpec, Options, flag, value};
 use crate::{Exception, Output, ToolError, ToolResult, groups, java};
-use ottla_base::common::{NO_OFFSET, Offset, TopicPartition};
+use ottla_base::common::{IntoBTree, NO_OFFSET, Offset, TopicPartition};
 use ottla_protocol::error::ErrorCode;
 
 const ABOUT: &str = "Resets a stopped Streams application, so that it processes its input from scratch. It rewinds \
@@ -240,15 +240,15 @@ impl<'a> ApplicationReset<'a> {
                 return self.offsets_at_time(partitions, *timestamp, &ends);
             }
             ResetScenario::Offset(offset) => {
-                partitions.iter().map(|it| (it.clone(), *offset)).collect()
+                partitions.iter().map(|it| (it.clone(), *offset)).into_btree_map()
             }
             ResetScenario::Shift(distance) => {
                 let current = GroupKind::Consumer.fetch_offsets(&mut self.admin, self.id)?;
                 let shift = |it| current.get(it).unwrap_or(&ends[it]).saturating_add(*distance);
-                partitions.iter().map(|it| (it.clone(), shift(it))).collect()
+                partitions.iter().map(|it| (it.clone(), shift(it))).into_btree_map()
             }
             ResetScenario::Plan(rows) => {
-                rows.iter().map(|row| (row.partition.clone(), row.offset)).collect()
+                rows.iter().map(|row| (row.partition.clone(), row.offset)).into_btree_map()
             }
         };
         if let Some(it) = targets.keys().find(|it| !ends.contains_key(it)) {

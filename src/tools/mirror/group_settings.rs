@@ -145,6 +145,8 @@ fn read(admin: &mut Admin, names: &[&str]) -> Result<Vec<Result<Overrides, Excep
     let results = admin.describe_configs(ResourceType::Group, names)?.into_iter();
     Ok(Vec::from_iter(results.map(|entries| {
         let overrides = entries?.into_iter().filter(|it| it.config_source == GROUP_OVERRIDE);
-        Ok(overrides.filter_map(|it| Some((it.name.to_string(), it.value?.to_string()))).collect())
+        Ok(overrides
+            .filter_map(|it| Some((it.name.to_string(), it.value?.to_string())))
+            .into_btree_map())
     })))
 }

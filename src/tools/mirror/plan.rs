@@ -79,7 +79,8 @@ impl Plan {
     fn check_names(&mut self) -> Result<(), Exception> {
         let existing = self.link.target.list_topics()?;
         let overview = target::overview(&mut self.link.target)?;
-        let copies: Copies = overview.topics.into_iter().map(|it| (it.name.clone(), it)).collect();
+        let copies: Copies =
+            overview.topics.into_iter().map(|it| (it.name.clone(), it)).into_btree_map();
         self.link.principal = overview.principal;
         let mut moved = Vec::new();
         for (name, ours) in &existing {

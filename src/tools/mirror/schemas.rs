@@ -12,7 +12,7 @@ use crate::admin::Admin;
 use crate::client::registry::{RegistryClient, RegistryError};
 use crate::options::Options;
 use crate::{Exception, ToolResult, ensure};
-use ottla_base::common::{IntoBTree, quoted};
+use ottla_base::common::{CompactSort, IntoBTree, quoted};
 use ottla_registry::{context_of, subject_route};
 
 const VERSIONS_PER_REQUEST: usize = 200;
@@ -408,7 +408,7 @@ impl Registries {
         for context in missing.iter().map(|it| context_of(&it.subject)).into_btree_set() {
             self.target.close(context, is_due)?;
         }
-        missing.sort_by_key(|it| it.id);
+        missing.compact_sort_by_key(|it| it.id);
         let mut problems = survey.conflicts.clone();
         problems.extend(self.target.0.change_all(missing, |client, it| {
             client.call(&format!("{}/versions", subject_route(&it.subject)), Some(&it.request()))

@@ -25,7 +25,7 @@ use crate::admin::{
     set_config, single_result, str_bytes,
 };
 use crate::{Exception, Output, ToolError, ToolResult, ensure};
-use ottla_base::common::{Offset, TopicPartition, quoted};
+use ottla_base::common::{IntoBTree, Offset, TopicPartition, quoted};
 use ottla_config::Moment;
 use ottla_metadata::REMOTE_STORAGE_KEY;
 use ottla_protocol::batch::batches;
@@ -247,7 +247,7 @@ impl Undeletion<'_> {
     fn commit_for_groups(&mut self) -> ToolResult<Vec<String>> {
         let PastTopic { name, offsets, commits, .. } = self.topic;
         let last = std::mem::take(&mut self.last_commits).into_iter();
-        let mut plans = BTreeMap::from_iter(last.map(|it| (it.0.group_id.to_string(), it)));
+        let mut plans = last.map(|it| (it.0.group_id.to_string(), it)).into_btree_map();
         for ((id, index), commit) in commits {
             let group = || ListedGroup::default().with_group_id(str_bytes(id).into());
             let (_, plan) = plans.entry(id.clone()).or_insert_with(|| (group(), Commits::new()));

@@ -12,7 +12,7 @@ use kafka_protocol::messages::write_txn_markers_request::{
 use super::link::{about, by_leader};
 use crate::Exception;
 use crate::admin::{Admin, AttemptError, DEBUGGER_ID, LATEST, RequestTarget, Topics, by_topic};
-use ottla_base::common::{Offset, TopicPartition};
+use ottla_base::common::{IntoBTree, Offset, TopicPartition};
 use ottla_protocol::batch::{BatchBuilder, Codec, Compression, Record};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::list_offsets::{
@@ -273,7 +273,7 @@ impl LeaderWriter<'_> {
         });
         let request = WriteTxnMarkersRequest::default().with_markers(markers.collect());
         let mut answers: Answers =
-            names.iter().map(|&it| (it.clone(), Ok(self.plans[it].end))).collect();
+            names.iter().map(|&it| (it.clone(), Ok(self.plans[it].end))).into_btree_map();
         for topic in
             self.admin.send(self.leader, &request)?.markers.iter().flat_map(|it| &it.topics)
         {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::{DEFAULT_LEVEL, RegistryService};
 use crate::relay::Address;
-use ottla_base::common::Failure;
+use ottla_base::common::{Failure, IntoBTree};
 use ottla_config::{StartupSources, strip_quotes};
 
 const PREFIX: &str = "SCHEMA_REGISTRY_";
@@ -77,7 +77,7 @@ impl Variables {
             let key = name.trim().strip_prefix(PREFIX)?.to_uppercase().replace('.', "_");
             Some((key, strip_quotes(value.trim()).trim().to_owned()))
         });
-        Self(entries.filter(|(_, value)| !value.is_empty()).collect())
+        Self(entries.filter(|(_, value)| !value.is_empty()).into_btree_map())
     }
 
     fn check_restrictions(&mut self) -> Result<(), Failure> {

@@ -82,7 +82,7 @@ impl GroupDecider<'_> {
         draft.push(ConsumerChange::TargetEpoch(Some(TargetEpoch { epoch, timestamp_ms: 0 })));
         for (id, _, assigned) in members {
             let with_epoch = |(topic, partitions): (&_, &BTreeSet<i32>)| {
-                (*topic, partitions.iter().map(|partition| (*partition, epoch)).collect())
+                (*topic, partitions.iter().map(|partition| (*partition, epoch)).into_btree_map())
             };
             let current = CurrentAssignment {
                 epoch,

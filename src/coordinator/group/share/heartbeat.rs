@@ -18,7 +18,7 @@ use crate::group::membership::{
 };
 use crate::group::record::NAME_BYTES_MAX;
 use crate::group::types::{GroupId, MemberId};
-use ottla_base::common::{TopicId, TopicName};
+use ottla_base::common::{IntoBTree, TopicId, TopicName};
 
 /// The parameters of ShareGroupHeartbeat (key 76). `None` means unchanged since the last one.
 #[derive(Debug, Clone)]
@@ -181,7 +181,8 @@ impl GroupDecider<'_> {
             let topic = self.image.topics().by_id(*topic_id);
             if topic.is_some_and(|topic| member.metadata.topics.contains(&topic.name)) {
                 // Members commit no offsets, so the epochs of their partitions are not kept.
-                next.assigned.insert(*topic_id, partitions.iter().map(|it| (*it, 0)).collect());
+                next.assigned
+                    .insert(*topic_id, partitions.iter().map(|it| (*it, 0)).into_btree_map());
             }
         }
         draft.set_current(id, next);

@@ -129,7 +129,7 @@ fn describe_topology(decider: &GroupDecider<'_>, group: &StreamsGroup) -> Topolo
     let is_ready = group.epoch.details.validated_topology_epoch.is_some();
     let names = |names: &[TopicName]| {
         let mut names = names.to_vec();
-        names.sort();
+        names.compact_sort_by(Ord::cmp);
         names
     };
     let topics = |topics: &[TopicInfo]| {

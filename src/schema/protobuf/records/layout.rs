@@ -13,6 +13,7 @@ use crate::protobuf::tree::{
 };
 use crate::protobuf::wire::Output;
 use crate::protobuf::{Result, invalid};
+use ottla_base::common::CompactSort;
 
 #[derive(Default)]
 pub struct Layout {
@@ -105,14 +106,14 @@ impl MessageType {
     /// Puts the slots in order. The registry also stores texts in which they clash.
     fn arrange(&mut self) -> Result<()> {
         let Self { name, slots, .. } = self;
-        slots.sort_by_key(|slot| slot.number);
+        slots.compact_sort_by_key(|slot| slot.number);
         if let Some(pair) = slots.windows(2).find(|it| it[0].number == it[1].number) {
             return Err(invalid(format!("'{name}' has the number {} twice", pair[0].number)));
         }
         for names in [FieldNames::Declared, FieldNames::CamelCase] {
             let key = |index: usize| slots[index].key(names);
             let mut order = Vec::from_iter(0..slots.len());
-            order.sort_by_key(|index| key(*index));
+            order.compact_sort_by_key(|index| key(*index));
             if let Some(pair) = order.windows(2).find(|it| key(it[0]) == key(it[1])) {
                 return Err(invalid(format!("'{name}' has the field '{}' twice", key(pair[0]))));
             }

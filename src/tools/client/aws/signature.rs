@@ -7,6 +7,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::keys::Keys;
 use crate::java;
+use ottla_base::common::CompactSort;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const EXPIRY_S: &str = "900";
@@ -36,7 +37,7 @@ impl Request<'_> {
         ]);
         parameters
             .extend(keys.token.iter().map(|it| ("X-Amz-Security-Token", it.expose().to_owned())));
-        parameters.sort_unstable();
+        parameters.compact_sort_by(Ord::cmp);
         let request =
             format!("GET\n/\n{}\nhost:{host}\n\nhost\n{}", encode_query(&parameters), sha256(""));
         let text = format!("{ALGORITHM}\n{time}\n{}\n{}", scope.join("/"), sha256(&request));

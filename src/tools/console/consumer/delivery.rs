@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use ottla_base::common::{Offset, TopicPartition};
+use ottla_base::common::{CompactSort, Offset, TopicPartition};
 use ottla_protocol::batch::{
     BatchError, BatchHeader, LegacyMessage, Record, TimestampType, batches, compute_crc,
     records_with_limit,
@@ -71,7 +71,7 @@ impl Delivery {
         mut aborted: Vec<AbortedTransaction>,
         checks_crcs: bool,
     ) -> Result<(), Exception> {
-        aborted.sort_by_key(|it| Reverse(it.first_offset));
+        aborted.compact_sort_by_key(|it| Reverse(it.first_offset));
         let mut aborting_producers = HashSet::new();
         let mut rest = bytes.clone();
         loop {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::inspection::NodeDir;
 use crate::ToolResult;
-use ottla_base::common::quoted;
+use ottla_base::common::{CompactSort, quoted};
 use ottla_base::env::{File, Files, OpenMode};
 use ottla_coordinator::group::KafkaReplay;
 use ottla_metadata::GROUP_TOPIC;
@@ -43,7 +43,7 @@ fn sorted_entries(files: &Files, dir: &Path, is_wanted: impl Fn(&str) -> bool) -
     let entries = files.list(dir).unwrap_or_default().into_iter();
     let mut paths: Vec<_> =
         entries.filter(|it| is_wanted(&it.name)).map(|it| dir.join(it.name)).collect();
-    paths.sort();
+    paths.compact_sort_by(Ord::cmp);
     paths
 }
 

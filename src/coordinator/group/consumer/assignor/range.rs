@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 
 use super::{Assignment, GroupSpec, MemberSpec};
-use ottla_base::common::TopicId;
+use ottla_base::common::{CompactSort, TopicId};
 
 pub fn assign(group: &GroupSpec) -> Vec<Assignment> {
     let mut order: Vec<usize> = (0..group.members.len()).collect();
     // Static members come first, ordered by instance id, which survives restarts.
-    order.sort_by_key(|index| {
+    order.compact_sort_by_key(|index| {
         let MemberSpec { instance_id, id, .. } = &group.members[*index];
         (instance_id.is_none(), instance_id.clone(), id.clone())
     });

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::channel;
 use std::thread::sleep;
 
-use ottla_base::common::{Offset, TopicPartition, lock, millis};
+use ottla_base::common::{CompactSort, Offset, TopicPartition, lock, millis};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::share_acknowledge::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch, ShareAcknowledgeRequest,
@@ -57,7 +57,7 @@ pub struct AcquiredOffsets {
 
 impl AcquiredOffsets {
     fn new(mut ranges: Vec<AcquiredRecords>) -> Self {
-        ranges.sort_by_key(|range| range.first_offset);
+        ranges.compact_sort_by_key(|range| range.first_offset);
         Self { open: ranges.into(), batches: Vec::new() }
     }
 
