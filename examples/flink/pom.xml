@@ -37,7 +37,7 @@
       <properties><maven.test.skip>false</maven.test.skip></properties>
       <dependencies>
         <dependency><groupId>org.junit.jupiter</groupId><artifactId>junit-jupiter</artifactId><version>6.1.3</version><scope>test</scope></dependency>
-        <dependency><groupId>ottla</groupId><artifactId>ottla-test</artifactId><version>0.5.0</version><scope>test</scope></dependency>
+        <dependency><groupId>ottla</groupId><artifactId>ottla-test</artifactId><version>0.6.0-dev</version><scope>test</scope></dependency>
       </dependencies>
     </profile>
   </profiles>

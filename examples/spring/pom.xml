@@ -11,6 +11,6 @@
   <dependencies>
     <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-kafka</artifactId></dependency>
     <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-kafka-test</artifactId><scope>test</scope></dependency>
-    <dependency><groupId>ottla</groupId><artifactId>ottla-test</artifactId><version>0.5.0</version><scope>test</scope></dependency>
+    <dependency><groupId>ottla</groupId><artifactId>ottla-test</artifactId><version>0.6.0-dev</version><scope>test</scope></dependency>
   </dependencies>
 </project>
