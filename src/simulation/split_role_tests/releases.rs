@@ -48,9 +48,9 @@ impl TestCluster {
     fn listen_as(&self, release: Release) {
         let env = host_env(&self.network, &self.clock, OLD_BROKER);
         let listener = env.net.bind((ip(OLD_BROKER), 9092).into()).unwrap().listen().unwrap();
-        tokio::spawn(async move {
+        env.tasks.clone().spawn_data(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(answer_as(release, stream));
+                env.tasks.spawn_data(answer_as(release, stream));
             }
         });
     }
