@@ -1,19 +1,15 @@
 """A Kafka or Ottla node on loopback, with the same settings for both."""
 
 import itertools
-import json
 import os
-import re
 import socket
-import subprocess
-from pathlib import Path
 
 from connection import Connection, claims, password_of, unsigned_token
 from network import WORK
-from nodes import JAVA, KAFKA_CLUSTER_ID, LOG4J
+from nodes import JAVA, KAFKA_CLUSTER_ID, LOG4J, NodeProcess
 from plan import CLEANUPS, once
 from programs import KafkaTools, Outcome, start_process
-from runner import IS_KAFKA, PATIENCE_SECONDS, eventually, expect
+from runner import IS_KAFKA, PATIENCE_SECONDS, expect
 
 SUBJECT = os.environ["SUBJECT"]
 PACKAGE = "org.apache.kafka.common.security"
@@ -70,23 +66,26 @@ def jaas(mechanism: str) -> str:
     return modules.get(mechanism, f"{SCRAM_MODULE} required {own};")
 
 
-class Node:
+class Node(NodeProcess):
     """Its own controller, unless a test sets other voters. It is killed at the end of a `with`, or of the run."""
 
     def __init__(self, name: str, settings: dict[str, object] | None = None, id: int = 1) -> None:
         self.id, self.directory = id, WORK / f"{name}-{id}"
         self.directory.mkdir()
-        self.log, self.config, self.data = (self.directory / name for name in ("log", "server.properties", "data"))
+        super().__init__(self.directory / "log")
+        self.config, self.data = self.directory / "server.properties", self.directory / "data"
         self.settings = SETTINGS | {"node.id": id, "log.dirs": self.data}
         self.ports: dict[str, int] = {}
         self.protocols: dict[str, str] = {}
         self.java_properties: dict[str, object] = {}
         self.format_options: list[str] = []
-        self.process: subprocess.Popen | None = None
         self.listen("INTERNAL", "SASL_PLAINTEXT", ("PLAIN",))
         self.listen("CONTROLLER", "SASL_PLAINTEXT", ("PLAIN",))
         self.settings |= {"controller.quorum.voters": f"{id}@localhost:{self.ports['CONTROLLER']}"} | (settings or {})
         CLEANUPS.append(self.kill)
+
+    def __repr__(self) -> str:
+        return self.directory.name
 
     def __enter__(self) -> "Node":
         return self
@@ -138,46 +137,13 @@ class Node:
             command = [*JAVA, *options, "kafka.Kafka", self.config]
         self.run(command, {"KAFKA_OPTS": " ".join(options)})
 
-    def run(self, command: list[str | Path], variables: dict[str, str]) -> None:
-        with open(self.log, "ab") as log:
-            self.log_start = log.tell()
-            # Ottla would read the pinned versions, such as KAFKA_TESTS, as settings.
-            environment = {"PATH": os.environ["PATH"]} | variables
-            self.process = subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-
-    def output(self) -> str:
-        """What the node has printed since it was last launched."""
-        return self.log.read_bytes()[self.log_start :].decode(errors="replace")
-
-    def becomes_ready(self) -> bool:
-        def check() -> bool:
-            is_ready = re.search(r"Kafka Server started|ottla ready \{.*\n", self.output())
-            assert is_ready or self.process.poll() is not None, (
-                f"{self.directory.name} is not ready: {self.output()[-600:]}"
-            )
-            return bool(is_ready)
-
-        return eventually(check)
-
-    def wait_until_ready(self) -> "Node":
-        assert self.becomes_ready(), f"{self.directory.name} exited during startup: {self.output()[-600:]}"
-        return self
-
     def start(self) -> "Node":
         self.launch()
         return self.wait_until_ready()
 
-    def ready_line(self) -> dict:
-        return json.loads(re.search(r"ottla ready (.*)", self.output())[1])
-
     def stop(self) -> None:
         self.process.terminate()
         expect(self.process.wait(PATIENCE_SECONDS), 143 if IS_KAFKA else 0, "the exit code")
-
-    def kill(self) -> None:
-        if self.process:
-            self.process.kill()
-            self.process.wait()
 
     def connect(self, listener: str = "SASL", tls=None, source: str = "127.0.0.1") -> Connection:
         return Connection(self.ports[listener], tls, source)

@@ -5,7 +5,7 @@ set -eu
 here=$(dirname "$(readlink -f "$0")")
 "$COMPAT_TESTS/security/setup.sh" > /dev/null
 for client in kafka-python aiokafka kafkajs; do "$COMPAT_TESTS/clients/$client/setup.sh" >&2; done
-room=$OTTLA_CACHE/security-more-$SARAMA-$(sha256sum < "$here/clients/sarama.go" | head -c 12)
+room=$OTTLA_CACHE/security-deployment-$SARAMA-$(sha256sum < "$here/clients/sarama.go" | head -c 12)
 if [ ! -f "$room/complete" ]; then
   rm -rf "$room"; mkdir -p "$room"; cp "$here/clients/sarama.go" "$room"; cd "$room"
   go mod init client

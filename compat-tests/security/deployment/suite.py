@@ -1,4 +1,4 @@
-"""The suite `security-more`. Importing a module adds its tests. The helpers are those of `security`."""
+"""The suite `security-deployment`. Importing a module adds its tests. The helpers are those of `security`."""
 
 import os
 from pathlib import Path
