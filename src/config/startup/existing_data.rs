@@ -30,8 +30,8 @@ pub(crate) const IDENTITY_KEYS: &[&str] = &[
     "ottla.cluster.id",
 ];
 
-/// Refuses to start an empty node if its data is where release 0.1.0 took these settings to put it.
-/// Releases up to 0.5.0 went on using that directory.
+/// Refuses to start an empty node if its data is where an earlier release took these settings to put
+/// it. For example, `log.dirs=/müll` in UTF-8 names `/mÃ¼ll` now if a comment has a byte of Latin-1.
 pub(crate) fn check_no_data_is_left_behind(
     statics: &StaticConfig,
     sources: &StartupSources,
@@ -39,7 +39,8 @@ pub(crate) fn check_no_data_is_left_behind(
     let Some(dir) = metadata_parent(statics) else { return Ok(()) };
     // If the disk fails, the startup must stay with this directory and report the error.
     let is_used = |name| is_visible(&sources.files, &dir.join(name)).unwrap_or(true);
-    if is_used("meta.properties") || is_used(METADATA_DIR_NAME) {
+    let is_only_broker = statics.preview_node().is_some_and(|node| !node.has_controller_role());
+    if is_used(if is_only_broker { "meta.properties" } else { METADATA_DIR_NAME }) {
         return Ok(());
     }
     let has_metadata =
@@ -60,7 +61,7 @@ pub(crate) fn check_no_data_is_left_behind(
 }
 
 /// The settings if the file is UTF-8 with `\n` and without surrogate pairs, and if neither providers
-/// nor the variables `KAFKA_CFG_*` and `OTTLA_*` count.
+/// nor, outside the image, the variables `KAFKA_CFG_*` and `OTTLA_*` count.
 fn read_literally(sources: &StartupSources) -> StaticConfig {
     let mut statics = StaticConfig::default();
     if let Some((path, bytes)) = &sources.file {
@@ -70,7 +71,8 @@ fn read_literally(sources: &StartupSources) -> StaticConfig {
         }
     }
     for (name, value) in &sources.variables {
-        let counts = !name.starts_with(BITNAMI_PREFIX) && !name.starts_with(OTTLA_PREFIX);
+        let has_later_prefix = name.starts_with(BITNAMI_PREFIX) || name.starts_with(OTTLA_PREFIX);
+        let counts = sources.applies(name) && (sources.is_image() || !has_later_prefix);
         if let Some(key) = key_for_variable(name).filter(|_| counts) {
             statics.set(key, value, ConfigOrigin::Variable(name.clone()));
         }

@@ -32,9 +32,8 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
     let mut image = None;
     if sources.is_image() {
         image = Some(ImageConventions::translate(&mut statics, sources, &mut container)?);
-    } else if !sources.is_kafka_script {
-        existing_data::check_no_data_is_left_behind(&statics, sources)?;
     }
+    existing_data::check_no_data_is_left_behind(&statics, sources)?;
     check_identity_is_resolved(&statics, &unresolved)?;
     local_cluster::check_per_node_keys(&statics)?;
     let mut warnings = ConfigWarnings {

@@ -187,7 +187,21 @@ fn a_node_does_not_start_empty_beside_data_that_a_misreading_has_put_elsewhere()
         let error = load_error(&sources);
         assert!(error.contains(&format!("`{misread}` has a node's data")), "{error}");
         write_file(&sources, &format!("{intended}/meta.properties"), "node.id=1");
+        assert_eq!(load_error(&sources), error, "a formatted directory is still empty");
+        write_file(&sources, &format!("{intended}/{METADATA_DIR_NAME}/log"), "");
         assert_eq!(directories(), intended);
+    }
+}
+
+#[test]
+fn one_byte_of_latin1_moves_no_node_away_from_its_data_however_it_is_started() {
+    let file = || raw_file([b"# \xe4\n", "log.dirs=/müll".as_bytes()].concat());
+    let variables = environment(&[("OTTLA_IMAGE", "1")]).variables;
+    let script = StartupSources { is_kafka_script: true, ..file() };
+    for sources in [file(), script, StartupSources { variables, ..file() }] {
+        write_file(&sources, &format!("/müll/{METADATA_DIR_NAME}/log"), "");
+        let error = load_error(&sources);
+        assert!(error.contains("`/müll` has a node's data"), "{error}");
     }
 }
 
