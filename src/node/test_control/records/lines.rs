@@ -91,8 +91,9 @@ fn parse_line(text: &str) -> Result<Option<Line>, String> {
     if text.len() > LINE_BYTES_MAX {
         return Err(format!("it is longer than {} MiB; {FORM_HINT}", LINE_BYTES_MAX >> 20));
     }
-    // DOS ends a file with Ctrl-Z.
-    let object = text.trim_matches(|it: char| it.is_whitespace() || it == '\x1a');
+    // Files that were joined have a byte order mark each, and DOS ends a file with Ctrl-Z.
+    let object =
+        text.trim_matches(|it: char| it.is_whitespace() || matches!(it, '\u{feff}' | '\x1a'));
     if object.is_empty() {
         return Ok(None);
     }
@@ -325,9 +326,14 @@ mod tests {
 
     #[test]
     fn lines_are_read_as_people_save_them() {
-        for layout in
-            ["A\nB\n", "A\nB", "A\r\nB\r\n", "\n A\t\n\r\n \nB\n\n\x1a", "A\rB\r", "A\r\r\nB"]
-        {
+        for layout in [
+            "A\nB\n",
+            "A\nB",
+            "A\r\n\u{feff}B\r\n",
+            "\n A\t\n\r\n \nB\n\n\x1a",
+            "A\rB\r",
+            "A\r\r\nB",
+        ] {
             let text = layout.replace('A', r#"{"topic":"a","value":1}"#);
             let text = text.replace('B', r#"{"topic":"b","value":2}"#);
             assert_eq!(
