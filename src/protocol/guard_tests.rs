@@ -178,7 +178,10 @@ fn overlong_varints_are_rejected_in_every_field() {
 
 #[test]
 fn tag_floods_are_rejected_or_stay_within_the_charge() {
-    for (key, version, _) in every_version().filter(|(.., flexible)| *flexible) {
+    for (key, version, _) in every_version()
+        .filter(|(.., flexible)| *flexible)
+        .step_by(ottla_base::env::seeds::stride() as usize)
+    {
         let sample = sample_request(key, version, 7, 2);
         for &(_, position) in
             sample.length_fields.iter().filter(|(kind, _)| *kind == LengthKind::TagCount)
@@ -301,7 +304,7 @@ fn mutated_bodies_stay_within_the_charge() {
     let mut random = StdRng::seed_from_u64(1);
     let mut accepted = 0;
     for (key, version, _) in every_version() {
-        for seed in 0..150 {
+        for seed in ottla_base::env::seeds::sample(150) {
             let mut body = sample_request(key, version, seed, 4).bytes;
             for _ in 0..random.random_range(1..4) {
                 if let Some(position) =
@@ -313,7 +316,8 @@ fn mutated_bodies_stay_within_the_charge() {
             accepted += usize::from(check_and_decode(key, version, &body).is_ok());
         }
     }
-    assert!(accepted > 1000, "{accepted} of the mutated bodies were accepted");
+    let enough = 1000 / ottla_base::env::seeds::stride() as usize;
+    assert!(accepted > enough, "{accepted} of the mutated bodies were accepted");
 }
 
 #[test]

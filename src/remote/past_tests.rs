@@ -125,7 +125,7 @@ impl History {
 
 #[tokio::test(start_paused = true)]
 async fn each_moment_reads_as_it_did_until_it_expires_or_is_purged() {
-    for seed in 0..12 {
+    for seed in ottla_base::env::seeds::sample(12) {
         let (it, random) = (TestBucket::with_chunks(0).await, Random::seeded(seed));
         let mut history = History { it, random, generation: 1, points: None, states: Vec::new() };
         for step in 0..150 {

@@ -15,10 +15,15 @@ pub fn run_each<O>(
 }
 
 /// The slowest tests try one of this many cases, so that a crate's tests take seconds. With
-/// `OTTLA_ALL_CASES` set they try all. `.ci/run` and the suite `simulation-scenarios` set it.
+/// `OTTLA_ALL_CASES` set they try all. The suites `all-cases` and `simulation-scenarios` set it.
 pub fn stride() -> u32 {
     // A prime, so that the sample falls in step with no pattern of the cases.
     if std::env::var_os("OTTLA_ALL_CASES").is_some() { 1 } else { 11 }
+}
+
+/// The first of `count` seeds, as many as the [`stride`] leaves.
+pub fn sample(count: u64) -> Range<u64> {
+    0..count.div_ceil(stride().into())
 }
 
 /// The seed range for long runs, from `OTTLA_SIM_SEEDS=FIRST..END`.

@@ -193,6 +193,8 @@ fn a_snappy_block_cannot_claim_memory_it_does_not_fill() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(256 / ottla_base::env::seeds::stride()))]
+
     #[test]
     fn compressed_data_round_trips(data in proptest::collection::vec(0_u8..4, 0..100_000)) {
         for compression in Compression::ALL {
@@ -200,7 +202,9 @@ proptest! {
             prop_assert_eq!(decompress(compression, compressed), Ok(data.clone()));
         }
     }
+}
 
+proptest! {
     #[test]
     fn random_input_never_panics(data in proptest::collection::vec(any::<u8>(), 0..2000)) {
         for compression in Compression::ALL {

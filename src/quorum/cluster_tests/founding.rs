@@ -140,7 +140,7 @@ async fn found_amid_faults(seed: u64) {
 
 #[test]
 fn one_cluster_with_all_voters_is_founded_whoever_sees_whom() {
-    for seed in 0..40 {
+    for seed in ottla_base::env::seeds::sample(40) {
         println!("seed {seed}");
         on_virtual_time(found_amid_faults(seed));
     }

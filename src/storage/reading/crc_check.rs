@@ -237,7 +237,7 @@ mod tests {
 
     #[test]
     fn exactly_the_inserted_ranges_are_covered_in_any_order() {
-        for seed in 0..200 {
+        for seed in ottla_base::env::seeds::sample(200) {
             let random = Random::seeded(seed);
             let verified = VerifiedRanges::default();
             let mut expected = vec![false; SIZE as usize];

@@ -164,7 +164,7 @@ fn a_flip_in_any_byte_is_found_and_repaired() {
     let other = Replica::filled();
     for segment in [1, 4] {
         let bytes = other.disk.files.read(&other.path(segment)).unwrap();
-        for at in 0..bytes.len() {
+        for at in (0..bytes.len()).step_by(ottla_base::env::seeds::stride() as usize) {
             let mut replica = Replica::filled();
             replica.edit(segment, |bytes| bytes[at] ^= 1 << (at % 8));
             assert_eq!(replica.scan(), 1, "byte {at} of segment {segment}");

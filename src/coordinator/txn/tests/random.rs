@@ -164,8 +164,12 @@ fn assert_valid_transitions(log: &[TxnRecord], first: usize) {
 
 #[test]
 fn transactions_complete_as_prepared_in_any_request_order() {
-    let ends: Vec<(usize, usize)> = seeds::run_each(0..1000, run).collect();
+    let ends: Vec<(usize, usize)> = seeds::run_each(seeds::sample(1000), run).collect();
     let (committed, aborted) =
         ends.iter().fold((0, 0), |sum, ended| (sum.0 + ended.0, sum.1 + ended.1));
-    assert!(committed > 500 && aborted > 500, "only {committed} commits and {aborted} aborts");
+    let enough = ends.len() / 2;
+    assert!(
+        committed > enough && aborted > enough,
+        "only {committed} commits and {aborted} aborts"
+    );
 }

@@ -91,7 +91,7 @@ impl Model {
 
 #[tokio::test(start_paused = true)]
 async fn no_finished_record_returns_and_no_other_is_lost() {
-    for seed in 0..40 {
+    for seed in ottla_base::env::seeds::sample(40) {
         let queue =
             Queue::new(&[], &[DEAD_LETTERS, ("share.partition.max.record.locks", "100")]).await;
         let (random, members) = (Random::seeded(seed), MEMBERS.map(|member| queue.join(member)));

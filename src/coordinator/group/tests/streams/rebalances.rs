@@ -35,7 +35,7 @@ fn step(fixture: &mut GroupFixture, members: &mut Members, id: &'static str) {
 
 #[test]
 fn tasks_are_never_shared_and_end_up_balanced() {
-    for seed in 0..60 {
+    for seed in ottla_base::env::seeds::sample(60) {
         let (random, standbys) = (Random::seeded(seed), seed as usize % 3);
         let mut fixture = fixture(PARTITIONS as i32, standbys as i32);
         add_topic(&mut fixture, "u", PARTITIONS as i32);
