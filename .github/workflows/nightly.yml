@@ -22,6 +22,13 @@ jobs:
       script: compat-tests/run --all --shard ${{ matrix.shard }}/9
       keep: compat-tests/results.json
 
+  self-check:
+    uses: ./.github/workflows/debian.yml
+    with:
+      name: self-check
+      script: compat-tests/run --all --self-check
+      minutes: 240
+
   long:
     uses: ./.github/workflows/debian.yml
     with:

@@ -130,7 +130,7 @@ mod tests {
         let root = as_root("run");
         assert_eq!(root.not_run, [""; 0]);
         let user = select("run", &Results::default(), User::Other).unwrap();
-        assert!(user.not_run.contains(&"faults (needs root)".to_owned()), "{:?}", user.not_run);
+        assert!(user.not_run.contains(&"cluster (needs root)".to_owned()), "{:?}", user.not_run);
         assert_eq!(user.suites.len() + user.not_run.len(), root.suites.len());
     }
 

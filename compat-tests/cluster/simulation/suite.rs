@@ -33,7 +33,7 @@ pub fn compile(context: &RunContext) -> Result<(), String> {
 
 fn cargo_test(context: &RunContext) -> Command {
     let mut command = Command::new("cargo");
-    command.args(["test", "--profile", "search", "--locked", "--lib", "--no-fail-fast"]);
+    command.args(["test", "--profile", "search", "--locked", "--tests", "--no-fail-fast"]);
     command.args(["-p", "ottla-simulation", "-p", "ottla-coordinator"]);
     command.args(["--features", "ottla-simulation/sim"]);
     command.current_dir(context.repository_dir());
