@@ -113,7 +113,7 @@ async fn a_watch_is_for_one_client_and_ends_by_itself() {
 }
 
 #[test]
-fn a_tls_failure_travels_as_the_failed_login_that_release_0_3_knows() {
+fn a_tls_failure_travels_as_the_failed_login_that_the_previous_release_knows() {
     let failure = Failure::of_connection(ottla_net::ConnectionFailure::Tls, "no certificate");
     let json = serde_json::to_value(&failure).unwrap();
     assert_eq!(json["kind"], "Login");

@@ -67,7 +67,7 @@ async fn the_gauge_adds_up_all_leaders_and_is_omitted_while_one_is_silent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_answers_the_query_of_release_0_3() {
+async fn a_leader_answers_the_query_as_the_previous_release_sends_it() {
     let cluster = start_cluster().await;
     let query = json!({ "wants_all": false, "topics": { "t": [[1, 50]] } });
     let message = json!({ "user": null, "name": "survey-logs", "json": query.to_string() });
