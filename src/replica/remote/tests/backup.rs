@@ -7,7 +7,7 @@ use ottla_config::BucketUse;
 use ottla_metadata::SHARE_TOPIC;
 use ottla_protocol::batch::records;
 use ottla_protocol::records::metadata::{
-    MetadataRecord, PartitionMirror, RegisterBrokerRecord, RestorePoint,
+    MetadataRecord, PartitionChangeRecord, PartitionMirror, RegisterBrokerRecord, RestorePoint,
 };
 
 pub(super) fn setup(policy: &str) -> TieredSetup {
@@ -278,12 +278,12 @@ async fn a_value_comes_back_if_damage_takes_the_marker_of_the_transaction_that_d
     for (first_dirty_offset, kept_bytes) in [(3, 1500), (3, 2500), (0, 1500), (0, 2500)] {
         let it = setup("compact").start().await;
         it.write("t").await;
+        it.set_down(true);
         it.begin_txn(1).await;
         it.write("abc").await;
         it.begin_txn(2).await;
         it.commit_txn(1).await;
-        it.settle().await;
-        it.set_down(true);
+        it.upload_stable_records().await;
         assert!(it.node.manual_cleaner().clean_filthiest(0));
         it.node.partition(0).with_log_mut(|log| log.set_first_dirty_offset(first_dirty_offset));
         let it = it.restart(shorten_segment(3, kept_bytes)).await;
@@ -315,9 +315,11 @@ async fn damage_beyond_the_bucket_aborts_no_transaction_that_the_cleaner_has_not
     let it = setup("compact").start().await;
     it.write("aab").await;
     it.compact().await;
+    it.set_down(true);
     it.begin_txn(1).await;
     it.write("cdef").await;
     let it = it.restart(shorten_segment(6, 1500)).await;
+    it.set_down(false);
     assert_eq!(it.settle().await, [0, 0, 7]);
     it.commit_txn(1).await;
     assert_eq!(it.read(0).await, "abtcde\0");
@@ -384,19 +386,30 @@ async fn uploads_go_on_during_a_pass_although_a_small_chunk_has_a_purged_tombsto
 
 #[tokio::test(start_paused = true)]
 async fn no_upload_is_tried_that_would_lack_a_marker_which_the_cleaner_has_relied_on() {
-    let it = setup("compact").start().await;
+    let mut it = setup("compact").start().await;
     it.settle().await;
     it.set_down(true);
     it.begin_txn(1).await;
     it.begin_txn(2).await;
     it.abort_txn(1).await;
-    it.node.partition(0).with_log_mut(|log| log.set_reliance(Reliance::assumed(3)));
+    // A silent follower keeps the high watermark below the last marker, as after an election.
+    let assign = |replicas: &[i32]| PartitionChangeRecord {
+        partition_id: 0,
+        topic_id: uuid::Uuid::from_u128(1),
+        replicas: Some(replicas.to_vec()),
+        isr: Some(replicas.to_vec()),
+        directories: Some(vec![uuid::Uuid::nil(); replicas.len()]),
+        ..Default::default()
+    };
+    it.node.apply([assign(&[1, 2]).into()]);
+    it.abort_txn(2).await;
+    it.node.partition(0).with_log_mut(|log| log.set_reliance(Reliance::assumed(4)));
     it.set_down(false);
     it.settle().await;
     let puts_before = it.store.counts().puts;
     it.settle().await;
     assert_eq!((it.store.counts().puts, it.in_bucket().await), (puts_before, 0..0));
-    it.abort_txn(2).await;
+    it.node.apply([assign(&[1]).into()]);
     it.settle().await;
     assert_eq!(it.in_bucket().await, 0..4);
 }

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::job::{Job, Urgency};
 use crate::testing::*;
 use crate::{FetchParams, IsolationLevel};
 use ottla_base::common::{Offset, ProducerEpoch, ProducerId, TxnEnd};
@@ -71,6 +72,25 @@ impl TieredNode {
         };
         let markers = vec![(Ok(self.node.partition(0)), end)];
         self.node.replicas.writer.write_markers(markers, Duration::ZERO).await;
+    }
+
+    /// Leaves the bucket as one of format 1 is, which ends at the last stable offset. The store is down
+    /// before and afterwards, so that nothing else is uploaded.
+    async fn upload_stable_records(&self) {
+        let storage = self.node.replicas.reader.remote.get().unwrap();
+        let log = storage.log_of(&self.node.partition(0)).unwrap();
+        let _turn = log.turn.lock().await;
+        self.set_down(false);
+        let job = Job { storage, log: &log, urgency: Urgency::Routine };
+        let stable_offset = storage.with_log(&log, |_, offset| Ok(offset)).await.unwrap();
+        let generation = storage.ownership.check().await.unwrap();
+        let mut change = job.begin_change(generation, log.term.leader_epoch).await.unwrap();
+        job.flush_for_upload(&change, stable_offset).await.unwrap();
+        while change.manifest().end_offset < stable_offset {
+            job.upload_chunk(&mut change, stable_offset).await.unwrap();
+        }
+        change.commit().await.unwrap();
+        self.set_down(true);
     }
 
     /// The bucket has 20 records, of which the last two are local too.

@@ -395,12 +395,14 @@ async fn a_log_is_not_compacted_while_it_awaits_its_backup() {
 async fn the_bucket_learns_of_an_abort_in_the_place_of_a_lost_commit() {
     let it = setup("delete").start().await;
     it.write("ab").await;
+    it.set_down(true);
     it.begin_txn(1).await;
     it.begin_txn(2).await;
     it.commit_txn(1).await;
-    it.settle().await;
+    it.upload_stable_records().await;
     let it = it.restart(shorten_segment(3, 1100)).await;
-    assert_eq!((it.settle().await, it.in_bucket().await), ([0, 0, 4], 0..3));
+    it.set_down(false);
+    assert_eq!((it.settle().await, it.in_bucket().await), ([0, 0, 4], 0..4));
     it.abort_txn(1).await;
     it.abort_txn(2).await;
     it.settle().await;

@@ -143,7 +143,7 @@ async fn no_chunk_shows_a_transaction_as_committed_before_its_marker_is_durable(
     it.node.partition(0).with_log_mut(|log| log.flush().unwrap());
     it.commit_txn(1).await;
     it.settle().await;
-    assert_eq!(it.in_bucket().await, 0..1);
+    assert_eq!(it.in_bucket().await, 0..3);
     assert_eq!(it.node.partition(0).with_log(|log| log.durable_until()).unwrap(), 3);
 }
 
