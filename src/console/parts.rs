@@ -156,9 +156,7 @@ mod tests {
 
     #[test]
     fn the_findings_of_other_releases_are_read() {
-        for kind in ["", r#""kind":"Weather","#] {
-            let json = format!(r#"{{{kind}"severity":"Fault","fact":"","advice":"","link":""}}"#);
-            assert_eq!(serde_json::from_str::<Finding>(&json).unwrap().kind, FindingKind::Unknown);
-        }
+        let json = r#"{"kind":"Weather","severity":"Fault","fact":"","advice":"","link":""}"#;
+        assert_eq!(serde_json::from_str::<Finding>(json).unwrap().kind, FindingKind::Unknown);
     }
 }

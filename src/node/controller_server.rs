@@ -122,10 +122,7 @@ impl PendingController {
             cluster_id: cluster_id.to_owned(),
             discovery,
             bootstrap_batches: bootstrap_batches(&context, dirs.imported, own_broker),
-            write_mode: match env.tasks.has_threads() {
-                true => WalWriteMode::DedicatedThread,
-                false => WalWriteMode::Inline,
-            },
+            write_mode: wal_write_mode(&context),
             log_bytes_max: context.budget.metadata_log_bytes(),
             expects_other_nodes: !config.node.has_broker_role(),
             on_fatal: Arc::new(move |error: &QuorumError| exit_on_fatal_error(error, &abort_tasks)),
@@ -177,6 +174,13 @@ impl PendingController {
             _parent_lock: dedicated_parent.and_then(LockedDir::into_lock),
             _import_rollback: import_rollback,
         })
+    }
+}
+
+fn wal_write_mode(context: &NodeContext) -> WalWriteMode {
+    match context.env.tasks.has_threads() {
+        true => WalWriteMode::DedicatedThread,
+        false => WalWriteMode::Inline,
     }
 }
 
