@@ -111,7 +111,7 @@ async fn an_error_names_the_setting_the_file_and_the_cause_but_no_password() {
         ("pbes2.pem",          None,  None,  "Cannot recover key with ssl.key.password"),
         ("node.pem",           STORE, None,  "ssl.keystore.password cannot be specified with PEM format"),
         ("ca.pem",             None,  None,  "it has no private key"),
-        ("make.sh",            STORE, None,  "it is neither JKS, PKCS12 nor PEM"),
+        ("make.sh",            STORE, None,  "it is neither JKS, PKCS12 nor PEM; if it is PEM, its encoding may be the cause, so save it as UTF-8"),
         ("",                   STORE, None,  "it is not a regular file"),
     ];
     for (file, password, key_password, cause) in table {
