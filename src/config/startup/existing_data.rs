@@ -49,13 +49,13 @@ pub(crate) fn check_no_data_is_left_behind(
         None => Ok(()),
         Some(old_dir) => Err(ConfigError::rule_with_hint(
             format!(
-                "`{}` is empty, but `{}` has a node's data, which an earlier release may have put \
-                 there after misreading these settings",
+                "`{}` is empty, but `{}` has a node's data, and an earlier release may have \
+                 read these settings differently",
                 dir.display(),
                 old_dir.display()
             ),
-            "name that directory in `log.dirs`, with the `node.id` in its `meta.properties`; to start \
-             empty, move it away",
+            "name that directory in `log.dirs`, with the `node.id` in its `meta.properties`, and save \
+             any file of settings as UTF-8; to start empty, move the directory away",
         )),
     }
 }
