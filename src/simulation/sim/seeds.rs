@@ -16,13 +16,13 @@ fn run_seeds(seeds: std::ops::Range<u64>, fault_mix: FaultMix) -> NodeSimResult 
 
 #[test]
 fn the_first_seeds_satisfy_the_model() {
-    let total = run_seeds(0..(250 / seeds::stride()).into(), FaultMix::Standard);
+    let total = run_seeds(seeds::sample(250), FaultMix::Standard);
     assert!(total.acknowledged_batches > 0 && total.committed_txns > 0, "{total:?}");
 }
 
 #[test]
 fn the_node_survives_descriptor_and_memory_shortages() {
-    let total = run_seeds(0..(120 / seeds::stride()).into(), FaultMix::WithShortages);
+    let total = run_seeds(seeds::sample(120), FaultMix::WithShortages);
     assert!(total.acknowledged_batches > 0 && total.committed_txns > 0, "{total:?}");
 }
 

@@ -301,7 +301,7 @@ fn copy_garbage(seed: u64) {
 
 #[test]
 fn garbage_with_a_valid_crc_is_refused_or_survives_a_restart_and_the_opening() {
-    seeds::run_each(0..2_200 / u64::from(seeds::stride()), copy_garbage).for_each(drop);
+    seeds::run_each(seeds::sample(2_200), copy_garbage).for_each(drop);
 }
 
 #[test]

@@ -17,7 +17,7 @@ const SEED_COUNT: u64 = 66;
 
 #[test]
 fn the_first_seeds_show_no_unknown_fault() {
-    for seed in 0..SEED_COUNT / u64::from(seeds::stride()) {
+    for seed in seeds::sample(SEED_COUNT) {
         let plan = Plan::draw(seed);
         try_seed(seed, &plan)
             .unwrap_or_else(|failure| panic!("seed {seed} fails: {failure}\n{plan}"));
@@ -42,7 +42,7 @@ fn the_features_that_move_files_work_under_windows_rules() {
 /// The digests cover every byte between any two hosts with its time, and every disk operation.
 #[test]
 fn a_seed_replays_byte_for_byte() {
-    for seed in 0..11 / u64::from(seeds::stride()) {
+    for seed in seeds::sample(11) {
         let plan = Plan::draw(seed);
         assert_eq!(try_seed(seed, &plan), try_seed(seed, &plan), "seed {seed}");
     }
