@@ -1,15 +1,17 @@
 //! The client of the active controller, wherever that is.
 
 use std::future::pending;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use futures_util::TryFutureExt;
+use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
 use super::metadata_stall::MetadataStall;
 use super::requests::{self, NodeRequest};
 use super::{RETRY_DELAY_MAX, describe_code};
-use ottla_base::common::{BrokerId, Offset, RetryBackoff};
+use ottla_base::common::{BrokerId, Offset, RetryBackoff, lock};
 use ottla_base::env::{Clock, Instant};
 use ottla_base::machine::{Journal, NotReadyError, SubmitError};
 use ottla_controller::{ControllerError, ControllerHandle};
@@ -345,11 +347,23 @@ impl ControllerClient {
 
     /// Repeats `attempt` until it succeeds or fails for good. An attempt is abandoned as soon as
     /// another node leads, because a leader that has fallen silent never responds.
-    async fn retry<T, F: Future<Output = Result<T, AttemptError>>>(
+    async fn retry<T: Send, F: Future<Output = Result<T, AttemptError>> + Send>(
         &self,
         deadline: Instant,
-        attempt: impl Fn(QuorumLeader) -> F,
+        attempt: impl Fn(QuorumLeader) -> F + Sync,
     ) -> Result<T, ControllerClientError> {
+        let output = Mutex::new(None);
+        let store = |value| *lock(&output) = Some(value);
+        self.retry_boxed(deadline, &|leader| Box::pin(attempt(leader).map_ok(store))).await?;
+        Ok(lock(&output).take().expect("an attempt has succeeded"))
+    }
+
+    /// It is not generic, so that all requests share one copy.
+    async fn retry_boxed<'a>(
+        &self,
+        deadline: Instant,
+        attempt: &(dyn Fn(QuorumLeader) -> BoxFuture<'a, Result<(), AttemptError>> + Sync),
+    ) -> Result<(), ControllerClientError> {
         let clock = &self.0.clock;
         let mut leaders = self.leader();
         let mut backoff = RetryBackoff::default();
@@ -361,7 +375,7 @@ impl ControllerClient {
                 tokio::select! {
                     biased;
                     result = attempt(leader) => match result {
-                        Ok(value) => return Ok(value),
+                        Ok(()) => return Ok(()),
                         Err(AttemptError::Final(error)) => return Err(error),
                         Err(AttemptError::Retriable(latest)) => reason = latest,
                         // The pool may have a new connection, which a call with so little time would waste.

@@ -31,10 +31,13 @@ type WireResponseOf<R> = <<R as NodeRequest>::Wire as WireRequest>::Response;
 
 /// A controller request that can also be sent to another node.
 pub trait NodeRequest:
-    ControllerRequest<Response = Result<<Self as NodeRequest>::Output, ControllerError>> + Clone
+    ControllerRequest<Response = Result<<Self as NodeRequest>::Output, ControllerError>>
+    + Clone
+    + Send
+    + Sync
 {
-    type Output;
-    type Wire: PeerRequest;
+    type Output: Send;
+    type Wire: PeerRequest<Response: Send> + Send;
     /// The version that is sent. Later releases must keep serving it.
     const VERSION: i16;
 

@@ -51,6 +51,19 @@ pub enum Succession {
     Continues,
 }
 
+/// Appends a request with a given correlation id. With the request's type erased, all APIs share the
+/// code that sends it.
+pub(super) type RequestWriter<'a> =
+    dyn Fn(i32, &mut BytesMut) -> Result<(), EncodeError> + Sync + 'a;
+
+pub(super) fn request_writer<R: PeerRequest>(
+    request: &R,
+    version: i16,
+    client_id: &str,
+) -> impl Fn(i32, &mut BytesMut) -> Result<(), EncodeError> + Sync {
+    move |correlation_id, out| write_request(request, version, correlation_id, client_id, out)
+}
+
 pub(super) struct PeerConnection {
     pub stream: Stream,
     pub route: Route,
@@ -106,7 +119,13 @@ impl PeerConnection {
         version: i16,
         client_id: &str,
     ) -> Result<R::Response, PeerError> {
-        self.send(request, version, client_id, Succession::Replaces).await?;
+        let frame = self.exchange_frames(&request_writer(request, version, client_id)).await?;
+        Self::decode::<R>(frame, version)
+    }
+
+    /// Returns the frame of the response.
+    pub async fn exchange_frames(&mut self, write: &RequestWriter<'_>) -> Result<Bytes, PeerError> {
+        self.send(write, Succession::Replaces).await?;
         loop {
             self.read_some().await?;
             if let Some(frame) = self.take_response()? {
@@ -115,16 +134,14 @@ impl PeerConnection {
                     return Err(PeerError::ForeignProtocol);
                 }
                 self.open_count = 0;
-                return Self::decode::<R>(frame, version);
+                return Ok(frame);
             }
         }
     }
 
-    pub async fn send<R: PeerRequest>(
+    pub async fn send(
         &mut self,
-        request: &R,
-        version: i16,
-        client_id: &str,
+        write: &RequestWriter<'_>,
         succession: Succession,
     ) -> Result<(), PeerError> {
         self.wanted_count = match succession {
@@ -135,7 +152,7 @@ impl PeerConnection {
         self.open_count += 1;
         let mut frame = BytesMut::with_capacity(256);
         frame.put_u32(0); // The size is filled in below.
-        write_request(request, version, self.correlation_id, client_id, &mut frame)?;
+        write(self.correlation_id, &mut frame)?;
         let size = (frame.len() - 4) as u32;
         frame[..4].copy_from_slice(&size.to_be_bytes());
         if self.open_count > 1 {

@@ -8,12 +8,15 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::io::AsyncReadExt;
 use tokio::sync::Semaphore;
 
-use super::peer_connection::{PeerConnection, PeerError, Succession};
+use super::peer_connection::{
+    PeerConnection, PeerError, RequestWriter, Succession, request_writer,
+};
 use super::{PeerConnector, PeerPurpose};
 use ottla_base::common::lock;
 use ottla_base::env::{AbortOnDropHandle, Clock, Instant, spawn_from_library};
@@ -96,24 +99,37 @@ impl PeerPool {
         version: i16,
         deadline: Instant,
     ) -> Result<R::Response, PeerError> {
-        let destination = self.destination(address);
-        let mut is_sent = false;
-        let exchange = async {
-            // The semaphore is never closed.
-            let _slot = destination.slots.acquire().await;
-            let mut connection = self.take_connection(address, &destination, deadline).await?;
-            is_sent = true;
-            let response = connection.exchange(request, version, self.client_id).await;
-            let response = response.map_err(|error| self.connector.explain(address, error))?;
-            self.put_idle(&destination, connection);
-            Ok(response)
-        };
-        let result = self.within(deadline, exchange).await;
-        if is_sent && result.is_err() {
-            // A host that has vanished closes nothing, so each idle connection would cost a timeout.
-            lock(&destination.idle).clear();
-        }
-        result
+        let write = request_writer(request, version, self.client_id);
+        let frame = self.exchange_frames(address, &write, deadline).await?;
+        PeerConnection::decode::<R>(frame, version)
+    }
+
+    fn exchange_frames<'a>(
+        &'a self,
+        address: &'a str,
+        write: &'a RequestWriter<'a>,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<Bytes, PeerError>> {
+        Box::pin(async move {
+            let destination = self.destination(address);
+            let mut is_sent = false;
+            let exchange = async {
+                // The semaphore is never closed.
+                let _slot = destination.slots.acquire().await;
+                let mut connection = self.take_connection(address, &destination, deadline).await?;
+                is_sent = true;
+                let response = connection.exchange_frames(write).await;
+                let response = response.map_err(|error| self.connector.explain(address, error))?;
+                self.put_idle(&destination, connection);
+                Ok(response)
+            };
+            let result = self.within(deadline, exchange).await;
+            if is_sent && result.is_err() {
+                // A host that has vanished closes nothing, so each idle connection would cost a timeout.
+                lock(&destination.idle).clear();
+            }
+            result
+        })
     }
 
     /// Like [`Self::call`], in a pool with one caller. Returns the first response, or none if
@@ -141,9 +157,8 @@ impl PeerPool {
             }
         };
         let Some(mut connection) = connection else { return Ok(Vec::new()) };
-        self.within(deadline, connection.send(request, version, self.client_id, succession))
-            .await
-            .map_err(explain)?;
+        let write = request_writer(request, version, self.client_id);
+        self.within(deadline, connection.send(&write, succession)).await.map_err(explain)?;
         let mut interruption = std::pin::pin!(interruption);
         let mut responses = Vec::new();
         loop {

@@ -224,7 +224,7 @@ async fn a_request_gets_past_a_response_that_fills_the_buffers() {
     let (mut own, mut peer) = (PeerConnection::new(own), PeerConnection::new(other));
     let request = HeartbeatRequest::default();
     let asking = async {
-        own.send(&request, 0, "", Succession::Replaces).await.unwrap();
+        own.send(&request_writer(&request, 0, ""), Succession::Replaces).await.unwrap();
         own.exchange(&request, 0, "").await.unwrap().error_code
     };
     let responding = async {

@@ -9,7 +9,7 @@ use super::schema::HasMessageSchema;
 use super::wire::{DecodeError, EncodeError, WireRequest};
 
 /// A request that this node can send. Every supported request is one.
-pub trait PeerRequest: WireRequest<Response: HasMessageSchema> {
+pub trait PeerRequest: WireRequest<Response: HasMessageSchema> + Sync {
     /// Appends the body, without the header, to `out`.
     ///
     /// # Errors

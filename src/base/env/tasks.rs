@@ -66,7 +66,9 @@ enum ProcessMode {
 pub(super) type BoxedWork<T = BoxedResult> = std::pin::Pin<Box<dyn Future<Output = T> + Send>>;
 type Task = tokio::task::JoinHandle<BoxedResult>;
 
-fn box_work(work: impl Future<Output: Send + 'static> + Send + 'static) -> BoxedWork {
+/// The work gets a box of its own first, so that `map` is compiled only once for each type of result.
+fn box_work<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> BoxedWork {
+    let work: BoxedWork<T> = Box::pin(work);
     Box::pin(work.map(box_result))
 }
 

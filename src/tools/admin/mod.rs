@@ -86,6 +86,8 @@ pub struct Admin {
 /// The error code and the error message of one result in a response.
 type ErrorFields = (i16, Option<StrBytes>);
 
+type Action<'a> = Box<dyn FnOnce(&mut NodeConnection) -> Result<(), AttemptError> + 'a>;
+
 /// Why one attempt at a call failed.
 pub enum AttemptError {
     /// The node is unreachable; it may still be starting.
@@ -391,10 +393,17 @@ impl Admin {
         address: &str,
         action: impl FnOnce(&mut NodeConnection) -> Result<T, AttemptError>,
     ) -> Result<T, AttemptError> {
+        let mut output = None;
+        self.run_action(address, Box::new(|it| action(it).map(|value| output = Some(value))))?;
+        Ok(output.expect("the action has succeeded"))
+    }
+
+    /// It is not generic, so that all calls share it.
+    fn run_action(&mut self, address: &str, action: Action<'_>) -> Result<(), AttemptError> {
         let result = match self.outages.remove(address) {
             Some(cause) if self.has_timed_out => Err(AttemptError::Network(cause)),
             _ => self.connect(address).and_then(|mut connection| {
-                action(&mut connection).inspect(|_| self.return_connection(connection))
+                action(&mut connection).map(|()| self.return_connection(connection))
             }),
         };
         if let Err(AttemptError::Network(cause)) = &result {
