@@ -14,7 +14,6 @@ mod server_start;
 mod suggestion;
 mod test_call;
 
-use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
@@ -22,7 +21,7 @@ pub use healthcheck::healthcheck;
 pub use test_call::TestCall;
 
 use arguments::{Arguments, Invocation};
-use ottla_base::common::{Failure, Secret};
+use ottla_base::common::{Failure, IntoBTree, Secret};
 use ottla_base::env::{Files, Random};
 use ottla_config::{self as config, ConfigOrigin, ConfigWarnings, StartupSources};
 use ottla_node::{NodeOptions, TopicList, TopicSpec};
@@ -227,7 +226,7 @@ fn initial_topics(
     let origin = ConfigOrigin::Variable(TOPICS_VARIABLE.to_owned());
     let variable = variable.map_err(|reason| Failure::usage(reason).at(origin))?;
     let all = [vendor_topics, variable].into_iter().chain(arguments).flat_map(|list| list.0);
-    let by_name: BTreeMap<_, _> = all.map(|topic| (topic.name.clone(), topic)).collect();
+    let by_name = all.map(|topic| (topic.name.clone(), topic)).into_btree_map();
     Ok(by_name.into_values().collect())
 }
 

@@ -17,6 +17,9 @@ pub trait CompactSort<T> {
 
 impl<T> CompactSort<T> for [T] {
     fn compact_sort_by(&mut self, mut compare: impl FnMut(&T, &T) -> Ordering) {
+        if self.len() < 2 {
+            return;
+        }
         let sources = sorted_indexes(self.len(), &mut |a, b| compare(&self[a], &self[b]));
         permute(self, sources);
     }
@@ -75,6 +78,19 @@ pub trait IntoBTree: IntoIterator + Sized {
         map
     }
 
+    /// Stops at the first error.
+    fn try_into_btree_map<K: Ord, V, E>(self) -> Result<BTreeMap<K, V>, E>
+    where
+        Self: IntoIterator<Item = Result<(K, V), E>>,
+    {
+        let mut map = BTreeMap::new();
+        for entry in self {
+            let (key, value) = entry?;
+            map.insert(key, value);
+        }
+        Ok(map)
+    }
+
     fn into_btree_set(self) -> BTreeSet<Self::Item>
     where
         Self::Item: Ord,
@@ -112,6 +128,8 @@ mod tests {
         #[test]
         fn the_trees_equal_collected_ones(pairs in vec((0..9_u8, 0..9_u8), 0..60)) {
             assert_eq!(pairs.clone().into_btree_map(), BTreeMap::from_iter(pairs.clone()));
+            let checked = pairs.iter().map(|&(key, value)| if key == 0 { Err(value) } else { Ok((key, value)) });
+            assert_eq!(checked.clone().try_into_btree_map(), checked.collect());
             assert_eq!(pairs.clone().into_btree_set(), BTreeSet::from_iter(pairs));
         }
     }

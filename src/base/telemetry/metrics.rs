@@ -12,7 +12,7 @@ use super::distribution::Distribution;
 use super::page::{FamilySection, MetricsPage};
 use super::scrape::Scrape;
 use super::table::Metrics;
-use crate::common::{ShardedCounter, lock};
+use crate::common::{CompactSort, ShardedCounter, lock};
 
 pub(super) type ScrapeCallbacks = Mutex<Vec<Box<dyn FnMut(&mut MetricsPage) + Send>>>;
 
@@ -133,7 +133,7 @@ fn values_by_label(handle: &dyn Collector) -> Vec<(String, i64)> {
             values.extend(label.map(|label| (label.value().to_owned(), value as i64)));
         }
     }
-    values.sort_unstable();
+    values.compact_sort_by(Ord::cmp);
     values
 }
 

@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use super::{Call, Handler};
 use crate::Broker;
 use crate::convert::{arc_str, wire_str};
-use ottla_base::common::{NO_OFFSET, ProducerEpoch, ProducerId, TopicName, TopicPartition, TxnEnd};
+use ottla_base::common::{
+    IntoBTree, NO_OFFSET, ProducerEpoch, ProducerId, TopicName, TopicPartition, TxnEnd,
+};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::transactions::{
     WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult,
@@ -39,7 +41,7 @@ pub fn to_response(
     // Kafka groups the results by producer. For a duplicate partition the last result wins.
     let named = markers.iter().filter(|marker| !marker.topics.is_empty());
     let empty_results = named.map(|marker| (marker.producer_id, CodesByTopic::new()));
-    let mut results: BTreeMap<i64, CodesByTopic> = empty_results.collect();
+    let mut results = empty_results.into_btree_map();
     for ((partition, end), code) in markers.iter().flat_map(partition_markers).zip(codes) {
         let topics = results.entry(end.producer_id.0).or_default();
         topics.entry(partition.topic).or_default().insert(partition.partition, code);

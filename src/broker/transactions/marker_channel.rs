@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use super::markers::LocalMarkerWriter;
 use crate::convert::wire_str;
-use ottla_base::common::{BrokerId, Offset, TopicPartition, TxnEnd, lock};
+use ottla_base::common::{BrokerId, IntoBTree, Offset, TopicPartition, TxnEnd, lock};
 use ottla_cluster::BrokerPeers;
 use ottla_coordinator::txn::{
     MarkerResult, MarkerWriter, StateFlush, TxnMarkers, partitions_by_topic,
@@ -165,8 +165,8 @@ impl MarkerChannel {
             let Some(response) = self.0.peers.call(leader, &request, VERSION).await else {
                 continue;
             };
-            let results: BTreeMap<_, _> =
-                response.markers.iter().map(|result| (result.producer_id, result)).collect();
+            let results =
+                response.markers.iter().map(|result| (result.producer_id, result)).into_btree_map();
             for queued in batch {
                 let Some(result) = results.get(&queued.marker.producer_id.0) else { continue };
                 let finished = self.finished_partitions(leader, &queued.partitions, result);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::loads::Loads;
 use super::plan::{Access, Item, Place};
+use ottla_base::common::IntoBTree;
 
 struct Spreader<'a> {
     places: &'a [Place],
@@ -71,7 +72,7 @@ impl Spreader<'_> {
         let mut queue =
             VecDeque::from_iter(led.keys().copied().filter(|it| self.loads.of(*it) == load_max));
         // The item by which each place was reached.
-        let mut arrivals = BTreeMap::from_iter(queue.iter().map(|place| (*place, None::<usize>)));
+        let mut arrivals = queue.iter().map(|place| (*place, None::<usize>)).into_btree_map();
         while let Some(mut place) = queue.pop_front() {
             if load_max.exceeds(self.loads.of(place)) {
                 while let Some(index) = arrivals[&place] {

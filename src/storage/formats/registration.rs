@@ -9,7 +9,7 @@ use super::checkpoint;
 use crate::directory::log_dir::LogDir;
 use crate::error::{DiskError, IoContext};
 use crate::optional_files::{read_if_exists, remove_if_exists};
-use ottla_base::common::{TopicId, format_uuid, parse_uuid};
+use ottla_base::common::{IntoBTree, TopicId, format_uuid, parse_uuid};
 
 const REGISTRATION_FILE: &str = ".ottla_registration";
 
@@ -58,7 +58,8 @@ impl StoredRegistration {
     fn decode(bytes: &[u8]) -> Option<Self> {
         let mut rows = checkpoint::decode(bytes).ok()?.into_iter().map(|row| row.1);
         let broker_epoch = rows.next()?.parse().ok()?;
-        let flushed_topics = rows.filter_map(|id| parse_uuid(id).ok()).map(TopicId).collect();
+        let flushed_topics =
+            rows.filter_map(|id| parse_uuid(id).ok()).map(TopicId).into_btree_set();
         Some(Self { broker_epoch, flushed_topics })
     }
 }

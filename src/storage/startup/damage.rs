@@ -11,7 +11,7 @@ use crate::formats::checkpoint::{CheckpointOffsets, decode_offsets};
 use crate::formats::clean_shutdown::CleanShutdownMarker;
 use crate::optional_files::{read_if_exists, remove_if_exists};
 use crate::writing::log::Log;
-use ottla_base::common::{CompactSort, TopicPartition, lock};
+use ottla_base::common::{CompactSort, IntoBTree, TopicPartition, lock};
 use ottla_base::env::try_map_parallel;
 use ottla_base::reached;
 
@@ -27,7 +27,7 @@ impl LoadLogsResult {
     fn marked_partitions(&self, params: &LoadLogsParams<'_>) -> BTreeSet<TopicPartition> {
         let marked = self.logs.iter().filter(|it| has_marks(&it.log)).map(|it| &it.partition);
         let vanished = self.vanished.iter().filter(|it| (params.id_to_refetch)(it).is_some());
-        marked.chain(vanished).cloned().collect()
+        marked.chain(vanished).cloned().into_btree_set()
     }
 
     /// Marks the logs that have fewer segments than at the clean shutdown. The count does not say

@@ -76,7 +76,7 @@ pub(crate) fn clean_up_and_list(
     // Offsets have a fixed width, so the order of the names is theirs too.
     let segment_files = Vec::from_iter(names.iter().filter_map(|name| parse_segment_file(name)));
     let has_epoch_checkpoint = names.iter().any(|name| name == EPOCH_CHECKPOINT);
-    let set_aside = names.iter().filter_map(|name| SetAsideSegment::parse(name)).collect();
+    let set_aside = names.iter().filter_map(|name| SetAsideSegment::parse(name)).into_btree_set();
     let mut listing = PartitionDirListing {
         has_epoch_checkpoint,
         deletion_mark: keep_last_deletion_mark(files, dir, &names)?,
@@ -142,8 +142,8 @@ fn remove_obsolete_files(
     let base_offset = |name: &str, suffix: &str| {
         name.strip_suffix(suffix).and_then(parse_segment_file).map(|(offset, _)| offset)
     };
-    let cleaned: BTreeSet<Offset> =
-        listed.iter().filter_map(|entry| base_offset(&entry.name, CLEANED_SUFFIX)).collect();
+    let cleaned =
+        listed.iter().filter_map(|entry| base_offset(&entry.name, CLEANED_SUFFIX)).into_btree_set();
     let is_incomplete_swap = |name: &str| {
         base_offset(name, SWAP_SUFFIX).is_some_and(|swap| match written_by_kafka {
             // Kafka swaps in several segments at once, and renames the first one last.

@@ -8,6 +8,7 @@ use crate::client::properties::{ClientProperties, shown_key};
 use crate::input::{Notes, suggestion};
 use crate::options::Options;
 use crate::{Output, ToolError, ToolResult, java};
+use ottla_base::common::IntoBTree;
 use ottla_config::ConfigMap;
 
 pub(super) fn alter(
@@ -106,7 +107,8 @@ fn parse_settings(list: &str) -> ToolResult<ConfigMap> {
              \"key=[val1,val2]\" to group values which contain commas.",
         )),
     };
-    split_outside_brackets(list.trim_end_matches(','), ',').into_iter().map(setting).collect()
+    let settings = split_outside_brackets(list.trim_end_matches(','), ',');
+    settings.into_iter().map(setting).try_into_btree_map()
 }
 
 /// As in Kafka, a separator is inside brackets if the next bracket after it is a closing one.

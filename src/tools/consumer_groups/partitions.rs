@@ -65,5 +65,7 @@ pub fn offsets_at(
     timestamp: i64,
 ) -> Result<Offsets, Exception> {
     let offsets = admin.list_offsets(partitions, timestamp).into_iter();
-    offsets.map(|(partition, offset)| Ok((partition, offset.map_err(unchecked_call)?))).collect()
+    offsets
+        .map(|(partition, offset)| Ok((partition, offset.map_err(unchecked_call)?)))
+        .try_into_btree_map()
 }

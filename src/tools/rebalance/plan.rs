@@ -58,7 +58,7 @@ pub(super) fn plan_completely(
             format!("The replication factor {factor} of {name} cannot be reached because only {count} broker(s) can be used.{others}"),
         ))
     });
-    rows.collect()
+    rows.try_into_btree_map()
 }
 
 /// A replica of one broker.

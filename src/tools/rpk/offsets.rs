@@ -110,7 +110,7 @@ impl Bound {
     ) -> Result<Offsets, Exception> {
         let mut list = |timestamp| -> Result<Offsets, Exception> {
             let results = admin.list_offsets(partitions, timestamp).into_iter();
-            results.map(|(partition, offset)| Ok((partition, offset?))).collect()
+            results.map(|(partition, offset)| Ok((partition, offset?))).try_into_btree_map()
         };
         let starts = list(EARLIEST)?;
         let ends = list(LATEST)?;

@@ -13,7 +13,7 @@ use crate::feature_levels::{
     parse_name_and_level,
 };
 use crate::{ToolError, ToolResult, java};
-use ottla_base::common::parse_uuid;
+use ottla_base::common::{IntoBTree, parse_uuid};
 use ottla_base::machine::{JournalRecord, Record};
 use ottla_config::BrokerConfig;
 use ottla_controller::security::SCRAM_METADATA_VERSION;
@@ -39,7 +39,8 @@ pub struct BootstrapMetadata {
 impl BootstrapMetadata {
     pub fn new(options: &FormatOptions, config: &BrokerConfig) -> ToolResult<Self> {
         let levels = options.feature.iter().map(|text| parse_name_and_level(text));
-        let mut levels = levels.collect::<ToolResult<Levels>>()?;
+        let levels: ToolResult<Levels> = levels.try_into_btree_map();
+        let mut levels = levels?;
         let release = options.release_version.as_deref();
         let version = metadata_version(release, levels.remove(METADATA_VERSION))?;
         let voters = voters(options, config)?;

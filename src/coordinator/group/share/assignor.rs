@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::state::ShareGroup;
 use crate::group::membership::Assignment;
-use ottla_base::common::TopicId;
+use ottla_base::common::{IntoBTree, TopicId};
 use ottla_metadata::Image;
 
 pub const ASSIGNOR_NAME: &str = "simple";
@@ -52,7 +52,7 @@ impl Pool {
         let partitions = self.select(&self.partitions);
         let sharing = self.members.len().div_ceil(partitions.len());
         let seat_count = sharing * partitions.len();
-        let mut free_seats = BTreeMap::from_iter(partitions.into_iter().map(|it| (it, sharing)));
+        let mut free_seats = partitions.into_iter().map(|it| (it, sharing)).into_btree_map();
         // Each member gets `quota` partitions, and `extra_count` of them one more.
         let quota = seat_count / self.members.len();
         let mut extra_count = seat_count % self.members.len();

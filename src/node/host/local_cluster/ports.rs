@@ -7,12 +7,11 @@
 //! BSD sockets refuse the second bind. There the node takes the socket itself, and its port is free
 //! while it is down.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use crate::NodeError;
 use crate::ports::listeners::BoundPorts;
-use ottla_base::common::CompactSort;
+use ottla_base::common::{CompactSort, IntoBTree};
 use ottla_base::env::Env;
 use ottla_base::env::platform::IS_PORTABLE;
 use ottla_config::{BrokerConfig, LOCAL_PEER_HOST, LocalNodePorts};
@@ -33,7 +32,7 @@ impl ReservedPorts {
         let mut by_port = Vec::from_iter(ports.into_iter().enumerate());
         by_port.compact_sort_by_key(|(_, port)| *port == 0);
         let bind = |(index, port)| Ok((index, reserved.sockets.bind(host, port, env)?));
-        let addresses: Result<BTreeMap<_, _>, NodeError> = by_port.into_iter().map(bind).collect();
+        let addresses: Result<_, NodeError> = by_port.into_iter().map(bind).try_into_btree_map();
         reserved.client_addresses = addresses?.into_values().collect();
         for index in 0..config.process_node_count() {
             let client = reserved.client_addresses[index].port();

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Assignment, GroupSpec};
-use ottla_base::common::{CompactSort, TopicId};
+use ottla_base::common::{CompactSort, IntoBTree, TopicId};
 
 /// The maximum number of passes over all topics. Balancing one topic can unbalance another.
 const ROUNDS_MAX: usize = 16;
@@ -36,8 +36,7 @@ impl AssignmentBuilder {
     /// Starts from the previous targets, without deleted partitions and unsubscribed topics.
     fn from_current_targets(group: &GroupSpec) -> Self {
         let unowned = |count: &i32| vec![None; usize::try_from(*count).unwrap_or(0)];
-        let subscribed: BTreeSet<&TopicId> =
-            group.members.iter().flat_map(|member| &member.topics).collect();
+        let subscribed = group.members.iter().flat_map(|member| &member.topics).into_btree_set();
         let subscribed =
             group.partition_counts.iter().filter(|(topic, _)| subscribed.contains(topic));
         let owners = subscribed.map(|(topic, count)| (*topic, unowned(count)));
@@ -45,7 +44,7 @@ impl AssignmentBuilder {
         let mut builder = Self {
             assigned: vec![Assignment::new(); members],
             sizes: vec![0; members],
-            owners: owners.collect(),
+            owners: owners.into_btree_map(),
         };
         for (index, member) in group.members.iter().enumerate() {
             let subscribed =
