@@ -1,10 +1,11 @@
 //! The file system interface: positioned reads and writes, atomic replacement and fsync.
 //!
 //! Methods return the operating system's error unless they document otherwise. The simulated
-//! implementation is in `files_sim/`, and file locks are in `lock.rs`.
+//! implementation is in `files_sim/`, and file locks are in `lock.rs`. Nothing that is created gives
+//! other users a permission.
 
 use std::fs;
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -78,7 +79,7 @@ impl Files {
         if let Self::Sim(sim) = self {
             return sim.open(path, mode).map(File::Sim);
         }
-        let mut options = fs::OpenOptions::new();
+        let mut options = os::file_options();
         options.read(true);
         match mode {
             OpenMode::Read => &mut options,
@@ -178,9 +179,22 @@ impl Files {
         os::restrict_to_owner(path)
     }
 
+    /// Takes all permissions on a file or directory from everybody but its owner and its group.
+    ///
+    /// # Errors
+    /// `PermissionDenied` if others have some, and it belongs to another user.
+    pub fn restrict_to_group(&self, path: &Path) -> io::Result<()> {
+        let (Self::Real | Self::Unsynced) = self else { return Ok(()) };
+        os::restrict_to_group(path)
+    }
+
     /// Writes a whole file without syncing it, so a crash may lose it.
     pub fn write(&self, path: &Path, content: &[u8]) -> io::Result<()> {
-        let Self::Sim(_) = self else { return fs::write(os::native(path), content) };
+        let Self::Sim(_) = self else {
+            let mut options = os::file_options();
+            options.write(true).create(true).truncate(true);
+            return options.open(os::native(path))?.write_all(content);
+        };
         let file = self.open(path, OpenMode::Create)?;
         file.set_len(0)?;
         file.write_all_at(&[content], 0)
@@ -188,7 +202,9 @@ impl Files {
 
     pub fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         match self {
-            Self::Real | Self::Unsynced => fs::create_dir_all(os::native(dir)),
+            Self::Real | Self::Unsynced => {
+                os::dir_builder().recursive(true).create(os::native(dir))
+            }
             Self::Sim(sim) => sim.create_dir_all(dir),
         }
     }

@@ -63,7 +63,7 @@ impl Files {
             sim.stat(dir.parent().unwrap_or(dir))?;
             return sim.create_dir_all(dir);
         }
-        match fs::create_dir(os::native(dir)) {
+        match os::dir_builder().create(os::native(dir)) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
             result => result,
         }

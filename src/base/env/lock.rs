@@ -98,13 +98,10 @@ impl Files {
 
 /// Returns the file and whether this call created it.
 fn open_or_create(path: &Path) -> io::Result<(fs::File, bool)> {
-    match fs::OpenOptions::new().create_new(true).write(true).open(os::native(path)) {
+    match os::file_options().create_new(true).write(true).open(os::native(path)) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-            let existing = fs::OpenOptions::new()
-                .create(true)
-                .truncate(false)
-                .write(true)
-                .open(os::native(path));
+            let existing =
+                os::file_options().create(true).truncate(false).write(true).open(os::native(path));
             existing.map(|file| (file, false))
         }
         created => created.map(|file| (file, true)),

@@ -59,8 +59,8 @@ pub fn terminate_at_end_of_stdin(patience: Duration) -> io::Result<()> {
 /// # Errors
 /// Fails if `log` cannot be opened or the process cannot be spawned.
 pub fn spawn_daemon(arguments: &[OsString], log: &Path) -> io::Result<()> {
-    log.parent().map_or(Ok(()), std::fs::create_dir_all)?;
-    let log = std::fs::File::options().create(true).append(true).open(log)?;
+    log.parent().map_or(Ok(()), |dir| super::Files::Real.create_dir_all(dir))?;
+    let log = super::os::file_options().create(true).append(true).open(log)?;
     let mut command = Command::new(std::env::current_exe()?);
     command.arg0("ottla").args(arguments).process_group(0);
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn().map(drop)

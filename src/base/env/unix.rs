@@ -74,6 +74,20 @@ pub fn file_size_in(dir: &OwnedFd, name: &str) -> io::Result<u64> {
     Ok(statat(dir, name, AtFlags::empty())?.st_size.unsigned_abs())
 }
 
+/// What these create gives others no permissions. The umask decides on those of the group.
+pub fn file_options() -> fs::OpenOptions {
+    let mut options = fs::File::options();
+    options.mode(0o660);
+    options
+}
+
+/// See [`file_options`].
+pub fn dir_builder() -> fs::DirBuilder {
+    let mut builder = fs::DirBuilder::new();
+    builder.mode(0o770);
+    builder
+}
+
 pub fn create_private(path: &Path) -> io::Result<fs::File> {
     fs::File::options().write(true).create_new(true).mode(0o600).open(path)
 }
@@ -89,6 +103,19 @@ pub fn restrict_to_owner(path: &Path) -> io::Result<()> {
         mode if mode & 0o077 == 0 => Ok(()),
         mode => fs::set_permissions(path, fs::Permissions::from_mode(mode & !0o077)),
     }
+}
+
+pub fn restrict_to_group(path: &Path) -> io::Result<()> {
+    let metadata = fs::metadata(path)?;
+    if metadata.mode() & 0o007 == 0 {
+        return Ok(());
+    }
+    // Root could change it, but its owner may depend on others' access.
+    if metadata.uid() != rustix::process::geteuid().as_raw() {
+        let reason = format!("it belongs to user {}", metadata.uid());
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
+    }
+    fs::set_permissions(path, fs::Permissions::from_mode(metadata.mode() & !0o007))
 }
 
 pub fn disk_space(path: &Path) -> io::Result<DiskSpace> {
@@ -264,6 +291,28 @@ mod tests {
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o775)).unwrap();
         Files::Real.restrict_to_owner(dir.path()).unwrap();
         assert_eq!(mode(dir.path()), 0o700);
+    }
+
+    #[test]
+    fn nothing_that_is_created_gives_others_a_permission() {
+        let root = tempfile::tempdir().unwrap();
+        let (files, path) = (Files::Real, |name: &str| root.path().join(name));
+        files.create_dir_all(&path("a/b")).unwrap();
+        files.create_dir(&path("c")).unwrap();
+        files.write(&path("d"), b"").unwrap();
+        files.write_atomic(&path("e"), b"").unwrap();
+        files.open(&path("f"), crate::env::OpenMode::CreateNew).unwrap();
+        for name in ["a", "a/b", "c", "d", "e", "f"] {
+            assert_eq!(fs::metadata(path(name)).unwrap().mode() & 0o007, 0, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_directory_that_is_closed_to_others_stays_open_to_its_group() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o2775)).unwrap();
+        Files::Real.restrict_to_group(dir.path()).unwrap();
+        assert_eq!(fs::metadata(dir.path()).unwrap().mode() & 0o7777, 0o2770);
     }
 
     #[test]

@@ -97,7 +97,10 @@ impl LockedDirs {
                 continue;
             }
             match LockedDir::acquire(&env.files, &path, &locked.identity) {
-                Ok(dir) => locked.add(dir)?,
+                Ok(dir) => {
+                    dir.restrict_to_group();
+                    locked.add(dir)?;
+                }
                 Err(error)
                     if is_disk_failure(&error)
                         && locked.metadata_parent.as_ref() != Some(&path) =>

@@ -99,6 +99,18 @@ impl LockedDir {
         Ok(())
     }
 
+    /// Kafka and earlier releases leave their files open to all, so this hides them from above.
+    pub fn restrict_to_group(&self) {
+        if self.lock.is_some()
+            && let Err(error) = self.files.restrict_to_group(&self.path)
+        {
+            tracing::warn!(
+                dir = %self.path.display(), %error,
+                "other users of this machine may read this directory; have its owner run `chmod o-rwx` on it"
+            );
+        }
+    }
+
     pub fn path(&self) -> &Path {
         &self.path
     }

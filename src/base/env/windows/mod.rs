@@ -129,6 +129,14 @@ pub fn file_size_in(_: &OwnedFd, _: &str) -> io::Result<u64> {
 }
 
 /// Files and directories inherit their permissions. A user's temporary directory is private.
+pub fn file_options() -> fs::OpenOptions {
+    fs::File::options()
+}
+
+pub fn dir_builder() -> fs::DirBuilder {
+    fs::DirBuilder::new()
+}
+
 pub fn create_private(path: &Path) -> io::Result<fs::File> {
     fs::File::create_new(native(path))
 }
@@ -139,6 +147,10 @@ pub fn private_dir_builder() -> fs::DirBuilder {
 
 pub fn restrict_to_owner(path: &Path) -> io::Result<()> {
     fs::metadata(native(path)).map(drop)
+}
+
+pub fn restrict_to_group(_: &Path) -> io::Result<()> {
+    Ok(())
 }
 
 fn check(succeeded: i32) -> io::Result<()> {
