@@ -1,8 +1,8 @@
 //! `kafka-console-producer`: sends the lines of standard input.
 //!
 //! `reader` makes records of the lines, `partitioner` chooses their `queue`, and `sender` takes the
-//! queues' batches to the leaders. As with Kafka's tool, a record that cannot be sent is reported on
-//! stderr, and changes the exit code only with `--sync`.
+//! queues' batches to the leaders. A record that cannot be sent is reported on stderr, and fails the
+//! tool: at once with `--sync`, and otherwise at the end of the input.
 //! `perf/` is `kafka-producer-perf-test`, which drives the same producer and adds a `transaction`.
 
 mod options;
@@ -65,10 +65,15 @@ fn run(options: ProducerOptions, out: &mut Output) -> ToolResult {
         is_sync,
         shutdown,
         unsent_bytes: 0,
+        failure_count: 0,
         step: Sender::send_ready,
     };
     let result = producer.send_lines(&mut parser, out);
-    result.and(producer.flush()).and(shutdown.check())
+    result.and(producer.flush()).and(shutdown.check())?;
+    match producer.failure_count {
+        0 => Ok(()),
+        count => Err(ToolError::message(format!("{count} record(s) could not be sent."))),
+    }
 }
 
 /// Standard input that pauses at a signal, which a line without an end would otherwise hide.
@@ -89,6 +94,8 @@ pub struct Producer<'a> {
     shutdown: &'a ShutdownSignal,
     /// What has been appended since the sender last ran.
     unsent_bytes: usize,
+    /// The records that have been reported as failed.
+    failure_count: u64,
     /// How the sender runs: [`Sender::send_ready`] or [`Sender::poll`].
     step: fn(&mut Sender, Duration),
 }
@@ -111,6 +118,7 @@ impl<'a> Producer<'a> {
             is_sync: true,
             shutdown,
             unsent_bytes: 0,
+            failure_count: 0,
             step: Sender::send_ready,
         })
     }
@@ -303,7 +311,7 @@ impl<'a> Producer<'a> {
     }
 
     fn report(
-        &self,
+        &mut self,
         key_bytes: Option<usize>,
         value_bytes: Option<usize>,
         cause: &Exception,
@@ -311,6 +319,7 @@ impl<'a> Producer<'a> {
         if self.is_sync {
             return Err(cause.clone().into_execution_exception().into());
         }
+        self.failure_count += 1;
         let size = |bytes: Option<usize>| bytes.map_or("null".into(), |it| format!("{it} bytes"));
         let record = format!("key: {}, value: {}", size(key_bytes), size(value_bytes));
         let text = format!("Error when sending message to topic {}", self.sender.topic);
