@@ -65,6 +65,12 @@ impl Lines {
         }
     }
 
+    /// JSON Lines has no mark for a transaction's record that is not known to be committed, and
+    /// seeding would commit it.
+    pub fn takes_transactional(&self, status: Status) -> bool {
+        matches!(self.file_type, FileType::Csv) || status == Status::Readable
+    }
+
     /// Returns false if the record's line must wait for the next step.
     pub fn add(
         &mut self,
@@ -81,8 +87,6 @@ impl Lines {
                 let headers = shown_headers(record, &decoder.memory, &mut charge)?;
                 self.append(&CsvLine { partition, status, record, sides: [key, value], headers })
             }
-            // Seeding would commit it.
-            FileType::JsonLines if status == Status::Aborted => Ok(true),
             FileType::JsonLines
                 if record.headers.iter().any(|it| str::from_utf8(&it.key).is_err()) =>
             {

@@ -299,6 +299,9 @@ impl Scan<'_> {
         }
         let status = batch.status;
         if let Some(lines) = &mut self.lines {
+            if batch.header.is_transactional() && !lines.takes_transactional(status) {
+                return Ok(true);
+            }
             return lines.add(lane.partition, status, record, &mut self.decoder);
         }
         let [key, value] = if status.is_marker() {

@@ -58,13 +58,10 @@ fn a_line_for_which_there_is_no_room_is_left_out_alone() {
 }
 
 #[test]
-fn only_csv_has_aborted_records() {
-    for (file_type, count) in [(FileType::Csv, 1), (FileType::JsonLines, 0)] {
-        let mut lines = Lines::new(file_type, "t", MIB);
-        assert_eq!(
-            lines.add(2, Status::Aborted, &record(b"k", b"v", ""), &mut decoder("t")),
-            Ok(true)
-        );
-        assert_eq!(lines.text.lines().count(), count);
+fn only_csv_has_the_records_of_transactions_that_are_not_known_to_be_committed() {
+    let [csv, json] = [FileType::Csv, FileType::JsonLines].map(|it| Lines::new(it, "t", MIB));
+    for status in [Status::Aborted, Status::Uncommitted, Status::HeldBack] {
+        assert!(csv.takes_transactional(status) && !json.takes_transactional(status));
     }
+    assert!(json.takes_transactional(Status::Readable));
 }
