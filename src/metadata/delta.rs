@@ -98,6 +98,13 @@ impl MetadataDelta {
         self.before.acls() != self.after.acls()
     }
 
+    /// Whether a SCRAM credential has been deleted, or a delegation token deleted or changed.
+    pub fn may_end_logins(&self) -> bool {
+        let (before, after) = (&self.before.security, &self.after.security);
+        before.credentials.diff(&after.credentials).any(|it| matches!(it, DiffItem::Remove(..)))
+            || before.tokens.diff(&after.tokens).any(|it| !matches!(it, DiffItem::Add(..)))
+    }
+
     fn topics(&self) -> &TopicsDiff {
         self.topics.get_or_init(|| TopicsDiff::between(&self.before, &self.after))
     }

@@ -20,8 +20,8 @@ use ottla_security::{AclOperation, Principal};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct SecurityImage {
     acls: AclSet,
-    credentials: OrdMap<(Arc<str>, ScramMechanism), Arc<ScramCredential>>,
-    tokens: OrdMap<Arc<str>, Arc<DelegationToken>>,
+    pub(super) credentials: OrdMap<(Arc<str>, ScramMechanism), Arc<ScramCredential>>,
+    pub(super) tokens: OrdMap<Arc<str>, Arc<DelegationToken>>,
     quotas: QuotaTable,
 }
 

@@ -164,6 +164,8 @@ pub enum CloseReason {
     LoginFailed,
     #[error("the SASL session has expired")]
     SessionExpired,
+    #[error("the credential of its login has been deleted")]
+    CredentialDeleted,
     #[error("this broker is fenced because its metadata has stalled")]
     MetadataStalled,
     #[error("a test has injected this fault")]

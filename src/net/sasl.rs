@@ -22,7 +22,9 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::text::{truncate_to_wire_limit, wire_str};
 use ottla_protocol::wire::{EncodeError, WireRequest, WireResponse};
-use ottla_security::sasl::{ListenerSasl, LoginSuccess, Mechanism, ServerExchange, ServerStep};
+use ottla_security::sasl::{
+    CredentialDeletion, ListenerSasl, LoginSuccess, Mechanism, ServerExchange, ServerStep,
+};
 use ottla_security::{Principal, Session};
 
 const REAUTHENTICATION_INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -64,6 +66,7 @@ pub enum LoginStep {
         response: Bytes,
         session: Session,
         kind: LoginKind,
+        deletion: Option<CredentialDeletion>,
     },
 }
 
@@ -260,7 +263,8 @@ impl SaslAuthenticator {
         header: Option<&RequestHeader>,
         clock: &Clock,
     ) -> Result<LoginStep, LoginRejection> {
-        let LoginSuccess { final_bytes, principal, is_token_authenticated, expiry_ms } = success;
+        let LoginSuccess { final_bytes, principal, is_token_authenticated, expiry_ms, deletion } =
+            success;
         if let Some(Login { principal: previous, .. }) = &self.login
             && *previous != principal
         {
@@ -284,7 +288,7 @@ impl SaslAuthenticator {
         };
         self.login = Some(Login { mechanism, principal, expires_at });
         self.state = LoginState::Complete;
-        Ok(LoginStep::Success { response, session, kind })
+        Ok(LoginStep::Success { response, session, kind, deletion })
     }
 }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::io::AsyncWriteExt;
 
+use super::alarm::Alarm;
 use super::{Connection, DisconnectReason, PROBATION};
 use crate::events::LoginKind;
 use crate::frames::FrameSizeError;
@@ -152,9 +153,10 @@ impl<S: Service> Connection<S> {
                         authenticator.note_versions();
                     }
                 }
-                LoginStep::Success { response, session, kind } => {
+                LoginStep::Success { response, session, kind, deletion } => {
                     self.write_now(&response).await?;
                     self.begin_session(session, kind);
+                    self.credential_deletion = deletion.map(Alarm::new);
                     self.authenticator = authenticator.has_lifetime().then_some(authenticator);
                     return Ok(());
                 }
@@ -259,8 +261,9 @@ impl<S: Service> Connection<S> {
         let Some(authenticator) = &mut self.authenticator else { return Ok(()) };
         let head = match authenticator.step(frame, &self.context.env.clock) {
             Ok(LoginStep::Respond(response)) => response,
-            Ok(LoginStep::Success { response, session, kind }) => {
+            Ok(LoginStep::Success { response, session, kind, deletion }) => {
                 self.begin_session(session, kind);
+                self.credential_deletion = deletion.map(Alarm::new);
                 response
             }
             // A re-authentication begins with its handshake, so this is never asked.

@@ -149,6 +149,8 @@ pub struct Connection<S> {
     throttled_until: Option<Instant>,
     timer: Alarm,
     shutdown_signal: Alarm,
+    /// Rings when the user or the token of the login has been deleted.
+    credential_deletion: Option<Alarm>,
     is_shutting_down: bool,
     /// The reason to report once all received requests are processed.
     disconnect_reason: DisconnectReason,
@@ -197,6 +199,7 @@ impl<S: Service> Connection<S> {
             throttled_until: None,
             timer: timer_at(&context, now + context.limits.idle_timeout),
             shutdown_signal,
+            credential_deletion: None,
             is_shutting_down: false,
             disconnect_reason: DisconnectReason::PeerClosed,
             is_first_request: true,

@@ -41,6 +41,7 @@ pub enum ConnectionEvent {
     Read(io::Result<usize>),
     Timer,
     Shutdown,
+    CredentialDeleted,
 }
 
 /// The memory of a large frame, which is reserved before the frame is read.
@@ -177,6 +178,10 @@ impl<S: Service> Connection<S> {
     }
 
     pub(super) fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<ConnectionEvent> {
+        // This comes before the read, or a client could stay by sending without a pause.
+        if self.credential_deletion.take_if(|it| it.poll(cx).is_ready()).is_some() {
+            return Poll::Ready(ConnectionEvent::CredentialDeleted);
+        }
         if let Poll::Ready(reply) = self.poll_ack(cx) {
             return Poll::Ready(ConnectionEvent::Acked(reply));
         }
@@ -262,12 +267,23 @@ impl<S: Service> Connection<S> {
                     self.disconnect_reason = DisconnectReason::Shutdown;
                 }
             }
+            ConnectionEvent::CredentialDeleted => self.stop_serving_deleted_user(),
             ConnectionEvent::Wrote(_)
             | ConnectionEvent::Read(_)
             | ConnectionEvent::CallFinished(_) => {}
             ConnectionEvent::CallAbandoned | ConnectionEvent::Timer => {}
         }
         Ok(())
+    }
+
+    /// As at a shutdown, a waiting Fetch is abandoned. Requests that have not started are dropped.
+    #[cold]
+    fn stop_serving_deleted_user(&mut self) {
+        self.is_shutting_down = true;
+        self.input = InputState::Closed;
+        self.inbound = Default::default();
+        self.reservation = None;
+        self.disconnect_reason = crate::CloseReason::CredentialDeleted.into();
     }
 
     /// Like [`Connection::handle_event`], but a connection with outstanding requests is not idle.

@@ -11,18 +11,20 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use tokio::sync::watch;
 
 use super::NodeError;
 use certificates::Certificates;
-use ottla_base::common::lock;
-use ottla_base::env::Env;
+use ottla_base::common::{Offset, lock};
+use ottla_base::env::{Clock, Env};
 use ottla_broker::ConfigCheck;
 use ottla_config::{BrokerConfig, EndPoint, SecurityProtocol};
 use ottla_metadata::{Endpoint, Image, MetadataDelta, Publisher};
 use ottla_net::{AddressRouter, HandshakeWorkers, ListenerSecurity, PeerConnector, SaslSettings};
 use ottla_protocol::records::metadata::MetadataRecord;
 use ottla_security::sasl::{
-    ClientLogin, CredentialSource, DelegationToken, ListenerSasl, ScramCredential, ScramMechanism,
+    ClientLogin, CredentialDeletion, CredentialId, CredentialSource, DelegationToken, ListenerSasl,
+    ScramCredential, ScramMechanism,
 };
 
 /// What the listeners and the outgoing connections of a node share.
@@ -45,6 +47,9 @@ struct NodeMetadata {
     committed_metadata: OnceLock<Arc<Publisher>>,
     /// See [`NodeSecurity::trust_logged_image`] and [`NodeSecurity::trust_initial_users`].
     startup_image: ArcSwapOption<Image>,
+    /// The end offset of the last change that may have deleted a credential. Connections wait for
+    /// this, so that other changes wake none of them.
+    deletion_offset: watch::Sender<Offset>,
 }
 
 impl NodeSecurity {
@@ -74,8 +79,7 @@ impl NodeSecurity {
         };
         let to_controllers = to_controllers.with_dialer_of(&to_brokers);
         let metadata = Arc::<NodeMetadata>::default();
-        let source = metadata.clone();
-        let stored_users = Arc::new(ImageCredentials(move || source.image()));
+        let stored_users = Arc::new(NodeCredentials(metadata.clone(), env.clock.clone()));
         Ok(Self {
             env: env.clone(),
             to_brokers,
@@ -139,7 +143,15 @@ impl NodeSecurity {
 
     /// Takes users, tokens and the controllers' endpoints from `publisher`. The first call counts.
     pub fn follow(&self, publisher: &Arc<Publisher>) {
-        self.metadata.committed_metadata.get_or_init(|| publisher.clone());
+        if self.metadata.committed_metadata.set(publisher.clone()).is_err() {
+            return;
+        }
+        let deletion_offset = self.metadata.deletion_offset.clone();
+        publisher.subscribe(move |delta: &MetadataDelta| {
+            if delta.may_end_logins() {
+                deletion_offset.send_replace(delta.after.end_offset);
+            }
+        });
     }
 
     /// Goes by `image`, the end of this node's log, until more is committed or the node has caught
@@ -166,6 +178,8 @@ impl NodeSecurity {
 
     pub fn mark_caught_up(&self) {
         self.metadata.startup_image.store(None);
+        // That image may have had users who have been deleted since.
+        self.metadata.deletion_offset.send_modify(|_| {});
     }
 }
 
@@ -182,6 +196,53 @@ impl NodeMetadata {
             self.committed_metadata.get().map(|publisher| publisher.image()).unwrap_or_default();
         let startup = self.startup_image.load_full();
         startup.filter(|image| image.end_offset >= published.end_offset).unwrap_or(published)
+    }
+}
+
+/// The users and tokens of a node's listeners, which also learn of their deletion.
+#[derive(Clone)]
+struct NodeCredentials(Arc<NodeMetadata>, Clock);
+
+impl NodeCredentials {
+    fn has(&self, credential: &CredentialId) -> bool {
+        match credential {
+            CredentialId::User { name, mechanism } => {
+                self.scram_credential(name, *mechanism).is_some()
+            }
+            CredentialId::Token { id } => {
+                self.token(id).is_some_and(|token| !token.is_expired(self.1.wall_ms()))
+            }
+        }
+    }
+
+    /// The senders live in `self`, so waiting cannot fail.
+    async fn wait_for_deletion(self, credential: CredentialId) {
+        let mut deletions = self.0.deletion_offset.subscribe();
+        loop {
+            let offset = *deletions.borrow_and_update();
+            // Subscribers hear of a change before the image has it.
+            if let Some(publisher) = self.0.committed_metadata.get() {
+                let _ = publisher.applied_offset().wait_for(|applied| *applied >= offset).await;
+            }
+            if !self.has(&credential) {
+                return;
+            }
+            let _ = deletions.changed().await;
+        }
+    }
+}
+
+impl CredentialSource for NodeCredentials {
+    fn scram_credential(&self, name: &str, mechanism: ScramMechanism) -> Option<ScramCredential> {
+        ImageCredentials(|| self.0.image()).scram_credential(name, mechanism)
+    }
+
+    fn token(&self, id: &str) -> Option<DelegationToken> {
+        ImageCredentials(|| self.0.image()).token(id)
+    }
+
+    fn deletion(&self, credential: CredentialId) -> CredentialDeletion {
+        Box::pin(self.clone().wait_for_deletion(credential))
     }
 }
 

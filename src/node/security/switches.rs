@@ -12,7 +12,8 @@ use ottla_base::common::{IntoBTree, Secret};
 use ottla_base::env::Env;
 use ottla_config::{BrokerConfig, ClientAuth, format_property};
 use ottla_security::sasl::{
-    CredentialSource, DelegationToken, ScramCredential, ScramMechanism, read_as_latin1,
+    CredentialDeletion, CredentialId, CredentialSource, DelegationToken, ScramCredential,
+    ScramMechanism, read_as_latin1,
 };
 use ottla_security::tls;
 
@@ -177,6 +178,18 @@ impl CredentialSource for StaticUsers {
 
     fn token(&self, id: &str) -> Option<DelegationToken> {
         self.stored.token(id)
+    }
+
+    fn deletion(&self, credential: CredentialId) -> CredentialDeletion {
+        match &credential {
+            CredentialId::User { name, mechanism }
+                if self.users.contains_key(name)
+                    && self.stored.scram_credential(name, *mechanism).is_none() =>
+            {
+                Box::pin(std::future::pending())
+            }
+            _ => self.stored.deletion(credential),
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
+use std::pin::Pin;
 use std::sync::Arc;
 
 use aws_lc_rs::rand::{SecureRandom, SystemRandom};
@@ -28,6 +29,21 @@ pub trait CredentialSource: Send + Sync {
 
     /// Also returns a token that has expired, if it is not removed yet.
     fn token(&self, id: &str) -> Option<DelegationToken>;
+
+    /// Completes once the credential has been deleted. A new password does not end it, so that
+    /// connected clients outlast a rotation.
+    fn deletion(&self, _: CredentialId) -> CredentialDeletion {
+        Box::pin(std::future::pending())
+    }
+}
+
+pub type CredentialDeletion = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// What a SCRAM login has proved that it knows.
+#[derive(Debug, Clone)]
+pub enum CredentialId {
+    User { name: String, mechanism: ScramMechanism },
+    Token { id: String },
 }
 
 /// What a server needs to check a SCRAM login (RFC 5802, section 3). Its `Debug` shows no key.

@@ -29,7 +29,10 @@ mod server;
 mod tests;
 
 pub use client::{ClientExchange, ClientStep, PasswordLogin};
-pub use credentials::{CredentialSource, DelegationToken, ScramCredential, token_hmac};
+pub use credentials::{
+    CredentialDeletion, CredentialId, CredentialSource, DelegationToken, ScramCredential,
+    token_hmac,
+};
 pub use error::{LoginError, SaslConfigError};
 pub use latin1::read_as_latin1;
 pub use login_modules::LoginModules;

@@ -6,7 +6,7 @@ use super::credentials::random_text;
 use super::oauth::{TokenRefusal, TokenValidator};
 use super::plain::PlainUsers;
 use super::scram::{ScramServer, ScramUsers};
-use super::{CredentialSource, LoginModules, Mechanism, SaslConfigError};
+use super::{CredentialDeletion, CredentialSource, LoginModules, Mechanism, SaslConfigError};
 use crate::Principal;
 use ottla_base::env::Env;
 use ottla_config::BrokerConfig;
@@ -159,6 +159,8 @@ pub struct LoginSuccess {
     pub is_token_authenticated: bool,
     /// The wall time at which the token expires. Within the clock skew it lies in the past.
     pub expiry_ms: Option<i64>,
+    /// `None` if the credential cannot be deleted while the node runs.
+    pub deletion: Option<CredentialDeletion>,
 }
 
 #[derive(Debug)]
@@ -224,6 +226,7 @@ impl LoginSuccess {
             principal: Principal::user(name),
             is_token_authenticated: false,
             expiry_ms: None,
+            deletion: None,
         }
     }
 }

@@ -7,7 +7,7 @@ use super::users::{Credential, ScramUsers};
 use super::{TOKEN_AUTH, split_gs2_header, unescape_name, xor};
 use crate::Principal;
 use crate::sasl::server::{LoginFailure, LoginSuccess};
-use crate::sasl::{Mechanism, ScramCredential};
+use crate::sasl::{CredentialId, Mechanism, ScramCredential};
 use ottla_base::common::{is_same_secret, quoted};
 
 /// The first message is kept until the second arrives, for a peer that has proved nothing yet.
@@ -154,7 +154,11 @@ impl ScramServer {
         let keys = proved[0].or(proved[1]).ok_or_else(|| failure("wrong password"))?;
         let signature = mechanism.hmac(&keys.server_key, transcript.as_bytes());
         let final_bytes = format!("v={}", STANDARD.encode(signature)).into_bytes();
-        Ok(LoginSuccess { final_bytes, principal, is_token_authenticated, expiry_ms })
+        let deletion = Some(users.deletion(match self.credential {
+            Credential::User(_) => CredentialId::User { name: self.name, mechanism },
+            Credential::Token(_) => CredentialId::Token { id: self.name },
+        }));
+        Ok(LoginSuccess { final_bytes, principal, is_token_authenticated, expiry_ms, deletion })
     }
 }
 

@@ -8,7 +8,10 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use crate::sasl::credentials::token_password;
 use crate::sasl::latin1::undo_latin1;
-use crate::sasl::{CredentialSource, DelegationToken, ScramCredential, ScramMechanism};
+use crate::sasl::{
+    CredentialDeletion, CredentialId, CredentialSource, DelegationToken, ScramCredential,
+    ScramMechanism,
+};
 use ottla_base::common::{Secret, is_same_secret, lock};
 
 /// The cache of tokens is not searched for removed ones below this size.
@@ -89,6 +92,10 @@ impl ScramUsers {
 
     pub(super) fn latin1_user(&self, name: &str) -> Option<ScramCredential> {
         self.source.latin1_credential(name, self.mechanism)
+    }
+
+    pub(super) fn deletion(&self, id: CredentialId) -> CredentialDeletion {
+        self.source.deletion(id)
     }
 
     /// Looks up a token that has not expired. Kafka accepts an expired one until it is removed.
