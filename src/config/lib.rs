@@ -89,6 +89,7 @@ pub use startup::existing_data::{KAFKA_METADATA_DIR_NAME, METADATA_DIR_NAME};
 pub use startup::load::load;
 pub use startup::local_cluster::{LOCAL_PEER_HOST, LocalNodePorts};
 pub use startup::sources::StartupSources;
+pub use startup::throwaway::ThrowawayReason;
 pub use startup::variables::strip_quotes;
 pub use static_config::ConfigOrigin;
 #[cfg(test)]

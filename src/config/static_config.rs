@@ -6,6 +6,7 @@ use std::fmt;
 use super::per_listener::HTTP_LISTENER;
 use crate::keys::broker::NodeKeys;
 use crate::keys::table::RawConfig;
+use crate::startup::throwaway::ThrowawayReason;
 use crate::validation::listeners::Listeners;
 
 /// Where a static value was set. Error messages show this to the operator.
@@ -54,6 +55,7 @@ pub struct StaticConfig {
     values: BTreeMap<String, (String, ConfigOrigin)>,
     /// The system and security properties that Kafka's JVM would have been started with.
     java_properties: BTreeMap<String, (String, ConfigOrigin)>,
+    pub(crate) throwaway: Option<ThrowawayReason>,
 }
 
 /// Shows only names, because the values include passwords.

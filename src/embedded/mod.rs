@@ -187,6 +187,7 @@ impl Builder {
             variables: vec![("KAFKA_OPTS".to_owned(), java_options)],
             port,
             is_fork,
+            throwaway: is_ephemeral.then_some(config::ThrowawayReason::Ephemeral),
             files: Files::Real,
             ..StartupSources::default()
         };
@@ -429,7 +430,7 @@ fn start_thread<T: Send + 'static>(
     if descriptors::limit() < USUAL_DESCRIPTOR_LIMIT {
         descriptors::raise_limit();
     }
-    options.notices.log();
+    options.log_notices();
     let (sender, ready) = mpsc::channel();
     let work = async move |options, env, stop| work(options, env, sender, stop).await;
     let mut thread =

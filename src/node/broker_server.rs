@@ -87,6 +87,7 @@ impl BrokerServer {
         crate::testing::observe(&link.cluster_id, metrics, &link.applied_metadata, None);
         security.mark_caught_up();
         Box::pin(remote::wait_for_bucket(context, &link)).await?;
+        metadata_dir::check_acls_are_enforced(&link.committed_metadata.image(), config)?;
         let authorizer = authorizer::for_broker(context, &link.committed_metadata);
         let quotas = client_quotas::for_broker(context, &link.committed_metadata);
         let rates = context.connection_rates.clone();
@@ -289,7 +290,6 @@ fn watch_reachability(context: &NodeContext, link: &ControllerLink, endpoints: &
 
 fn apply_stored_settings(context: &NodeContext, image: &Image) {
     let NodeContext { config, live_config, security, .. } = context;
-    metadata_dir::warn_about_unenforced_acls(image, config);
     live_config.store(Arc::new(settings::with_dynamic(config, image)));
     settings::warn_about_overridden(&live_config.load());
     security.certificates.configure(&live_config.load());

@@ -88,6 +88,8 @@ pub enum NodeError {
     NoTestDirectory { dir: String },
     #[error(transparent)]
     Test(#[from] crate::TestError),
+    #[error("the cluster has {count} ACL(s), but this node has no authorizer to enforce them")]
+    NoAuthorizer { count: usize },
     #[error("this cluster uses tiered storage, but this node has no `ottla.remote.url`")]
     NoRemoteUrl,
     #[error("{0}")]
@@ -188,6 +190,10 @@ impl NodeError {
                 "start the ZooKeeper service, with Ottla's image and its data"
             }
             Self::NoTestDirectory { .. } => "add `--ephemeral`, or give an empty `--data-dir`",
+            Self::NoAuthorizer { .. } => {
+                "set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer; \
+                 to allow everything to everybody, add `--set authorizer.class.name=`"
+            }
             Self::NoRemoteUrl => "set it to the cluster's store, on controllers too",
             Self::NoClusterId { .. } => "restore that file, or set `ottla.cluster.id`",
             Self::DuplicateDirectoryId { .. } => "leave the copy out of `log.dirs`",

@@ -47,6 +47,16 @@ impl NodeOptions {
         }
     }
 
+    /// Call this once logging is set up.
+    pub fn log_notices(&self) {
+        self.notices.log();
+        if let Some(reason) = self.config.throwaway() {
+            tracing::info!(
+                "this is a throwaway broker with the defaults for tests, because {reason}"
+            );
+        }
+    }
+
     /// The data directory, if it is to be removed at the end.
     pub fn ephemeral_dir(&self) -> Option<PathBuf> {
         // `log.dirs` is split at commas, and a part of the path would be somebody else's directory.

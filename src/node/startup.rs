@@ -11,7 +11,7 @@ use super::{NodeContext, remote, settings, topics};
 use crate::TopicSpec;
 use crate::directories::dirs::{ControllerDirs, LockedDirs};
 use crate::directories::import::ImportedMetadata;
-use crate::directories::metadata_dir::{check_features, warn_about_unenforced_acls};
+use crate::directories::metadata_dir::{check_acls_are_enforced, check_features};
 use crate::ports::listeners::{AdvertisedEndpoints, BoundListener};
 use ottla_base::common::format_uuid;
 use ottla_cluster::ControllerClient;
@@ -149,7 +149,7 @@ impl Startup {
             check_remote_url(&context, &apis.committed_metadata.image())?;
             context.security.mark_caught_up();
             settings::warn_about_overridden(&context.live_config.load());
-            warn_about_unenforced_acls(&apis.committed_metadata.image(), &context.config);
+            check_acls_are_enforced(&apis.committed_metadata.image(), &context.config)?;
             Ok(None)
         };
         let broker = controller.finish_startup(rest).await?;

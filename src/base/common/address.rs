@@ -1,6 +1,7 @@
 //! The textual form of a network address.
 
 use std::fmt::Display;
+use std::net::IpAddr;
 
 /// Joins `host` and `port` as a connection takes them, with an IPv6 address in brackets.
 pub fn format_address(host: &str, port: impl Display) -> String {
@@ -29,4 +30,10 @@ impl<'a> HostAndPort<'a> {
         let is_host_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-%._:".contains(&byte);
         !self.host.is_empty() && self.host.bytes().all(is_host_byte)
     }
+}
+
+/// Whether `host` is `localhost` or a loopback address, which may have brackets.
+pub fn is_loopback_host(host: &str) -> bool {
+    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|it| it.is_loopback())
 }

@@ -40,7 +40,7 @@ mod txn_end;
 pub mod varint;
 mod verification_guard;
 
-pub use address::{HostAndPort, format_address};
+pub use address::{HostAndPort, format_address, is_loopback_host};
 pub use backoff::{RetryBackoff, doubled_delay};
 pub use encoding::{EncodingError, TextDecoder, decode_properties, decode_text};
 pub use failure::Failure;

@@ -58,7 +58,8 @@ impl ForwardedHandler for DeleteTopicsRequest {
             let error = ControllerError::DeletionDisabled;
             return Self::error_response(call, error_code_for_version(&error, call.header.version));
         }
-        if !config.ottla.registry {
+        // The registry may be on only in other brokers.
+        if !config.ottla.registry && broker.image().schemas_topic().is_none() {
             return forward(broker, call).await;
         }
         let schemas_id = broker.image().topics().id(SCHEMAS_TOPIC);
@@ -67,7 +68,9 @@ impl ForwardedHandler for DeleteTopicsRequest {
             return forward(broker, call).await;
         }
         // The controller may have other settings, and know nothing of the registry.
-        if !config.ottla.registry_delete_topic_enable {
+        // The source of a closed mirror still has the schemas.
+        let is_copy = broker.image().topic(SCHEMAS_TOPIC).is_some_and(|it| it.is_closed());
+        if !config.ottla.registry_delete_topic_enable && !is_copy {
             let mut response = forward(broker, &call.with_request(rest)).await;
             response.responses.push(refuse_schemas(schemas_id, call.header.version));
             return response;
@@ -76,10 +79,7 @@ impl ForwardedHandler for DeleteTopicsRequest {
         let response = forward(broker, call).await;
         let mut deleted = response.responses.iter().filter(|it| it.error_code == 0);
         if deleted.any(|it| it.name.as_ref().is_some_and(|name| broker.is_schemas_topic(name))) {
-            tracing::warn!(
-                "{SCHEMAS_TOPIC} was deleted, so older records have lost their schemas; \
-                 ottla.registry.delete.topic.enable=false prevents that"
-            );
+            tracing::warn!("{SCHEMAS_TOPIC} was deleted, so older records have lost their schemas");
         }
         response
     }

@@ -1,9 +1,8 @@
 //! Who may open the console. It shows records, so it must be no way around a listener's login.
 
-use std::net::IpAddr;
-
 use crate::per_listener::HTTP_LISTENER;
 use crate::{BrokerConfig, ClientAuth, EndPoint};
+use ottla_base::common::is_loopback_host;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConsoleAccess {
@@ -26,9 +25,7 @@ impl BrokerConfig {
 
     pub fn console_access(&self) -> ConsoleAccess {
         let keys = &self.ottla;
-        let host = keys.http_host.trim_matches(['[', ']']);
-        let is_loopback = host.eq_ignore_ascii_case("localhost")
-            || host.parse().is_ok_and(|it: IpAddr| it.is_loopback());
+        let is_loopback = is_loopback_host(&keys.http_host);
         let has_port = keys.http_port >= 0 || keys.brokers.is_some();
         if !keys.console.as_ref().map_or(has_port && (is_loopback || keys.test), |it| it != "false")
         {

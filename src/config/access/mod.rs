@@ -5,11 +5,13 @@
 //! listeners in use, so a listener that is added later is judged then.
 //!
 //! `jvm` has the JVM's options and Kafka's keys that choose among its parts, `prefixes` the
-//! settings that miss their listener, and `changes` what may change while a listener is open.
+//! settings that miss their listener, `demands` those that lack their other half, and `changes`
+//! what may change while a listener is open.
 //! `validation/security_rules.rs` refuses foreign classes.
 
 pub(crate) mod changes;
 pub(crate) mod console;
+mod demands;
 mod jvm;
 mod prefixes;
 
@@ -92,7 +94,8 @@ pub(crate) fn check(config: &BrokerConfig) -> Result<(), ConfigError> {
         }
     }
     prefixes::check(config)?;
-    jvm::check(config)
+    jvm::check(config)?;
+    demands::check(config)
 }
 
 /// The part of [`check`] that concerns the sources, and so only the start.
@@ -120,20 +123,7 @@ fn check_image(config: &BrokerConfig, sources: &StartupSources) -> Result<(), Co
         let advice = "give the listeners TLS or SASL, or remove the variable";
         return Err(refusal(name, "no listener is secured", advice));
     }
-    // The scripts know a TLS listener only by the end of its name.
-    let trusts_all = |listener: &str| {
-        let keys = config.listener_ssl(listener);
-        listener.ends_with("SSL") && keys.client_auth != ClientAuth::None && !keys.has_trust_store()
-    };
-    let mut names = ["KAFKA_SSL_CLIENT_AUTH", "KAFKA_TLS_CLIENT_AUTH"].into_iter();
-    match names.find(|name| sources.variable(name).is_some()) {
-        Some(name) if config.tls_listeners().any(trusts_all) => Err(refusal(
-            name,
-            "without a trust store, the clients of all public authorities would get in",
-            "set KAFKA_SSL_TRUSTSTORE_FILENAME or KAFKA_SSL_TRUSTSTORE_LOCATION",
-        )),
-        _ => Ok(()),
-    }
+    Ok(())
 }
 
 /// Refuses `${provider:…}` in a setting of access, and a shell's `${NAME}` in one with logins. Its
@@ -167,6 +157,18 @@ pub(crate) fn check_resolved(name: &str, value: &str) -> Result<(), ConfigError>
 }
 
 impl BrokerConfig {
+    /// Whether some clients must log in or show a certificate, or ACLs apply.
+    pub fn restricts_clients(&self) -> bool {
+        self.has(Scope::Sasl)
+            || self.has(Scope::Authorizer)
+            || self.listeners.client.iter().any(|it| self.needs_certificate(it))
+    }
+
+    /// Whether stored ACLs would have no effect, and nobody has asked for that with an empty class.
+    pub fn ignores_acls_unasked(&self) -> bool {
+        !self.has(Scope::Authorizer) && !self.is_explicit("authorizer.class.name")
+    }
+
     /// Whether the setting `name` has a say in who gets into this node.
     fn depends_on(&self, name: &str) -> bool {
         let is_in_use = known::split_listener_prefix(name).is_none_or(|(listener, _)| {

@@ -1,6 +1,7 @@
 //! Demands for a certificate or a signed token whose prefix is mistyped. Kafka ignores them, and the
 //! listener that was meant then lets everybody in.
 
+use super::demands::{BEARER, CLIENT_AUTH_KEY};
 use crate::error::ConfigError;
 use crate::keys::broker::BrokerConfig;
 use crate::keys::known;
@@ -8,9 +9,6 @@ use crate::keys::value::ClientAuth;
 use crate::per_listener::{HTTP_LISTENER, listener_key, mechanism_key};
 use crate::validation::listeners::parse_protocol_map;
 use crate::validation::security_rules::SERVER_HANDLER_KEY;
-
-const CLIENT_AUTH_KEY: &str = "ssl.client.auth";
-const BEARER: &str = "OAUTHBEARER";
 
 pub(super) fn check(config: &BrokerConfig) -> Result<(), ConfigError> {
     for listener in config.listeners.client.iter().chain(&config.listeners.controller) {
@@ -65,9 +63,7 @@ fn refuse_misplaced(
         let prefix = known::split_listener_prefix(name);
         prefix.is_some_and(|(other, _)| config.defines_listener(other) && name == key_of(other))
     };
-    let statics = config.layers.statics.iter().map(|(name, value, _)| (name, value));
-    let stored = config.layers.per_broker.iter().map(|(name, value)| (&**name, &**value));
-    match statics.chain(stored).find(|(name, value)| is_demand(name, value) && !is_placed(name)) {
+    match config.own_settings().find(|(name, value)| is_demand(name, value) && !is_placed(name)) {
         Some((name, _)) => Err(ConfigError::rule_with_hint(
             format!("`{name}` has no effect, so listener {listener} would accept {admitted}"),
             format!("name it `{}`; a variable has `__` for `_`, `___` for `-`", key_of(listener)),
@@ -77,6 +73,12 @@ fn refuse_misplaced(
 }
 
 impl BrokerConfig {
+    /// The static settings and those that are stored for this broker, each with its value.
+    pub(super) fn own_settings(&self) -> impl Iterator<Item = (&str, &str)> {
+        let statics = self.layers.statics.iter().map(|(name, value, _)| (name, value));
+        statics.chain(self.layers.per_broker.iter().map(|(name, value)| (&**name, &**value)))
+    }
+
     /// Whether `name` is that of a listener, which may be another node's or be added later.
     pub(crate) fn defines_listener(&self, name: &str) -> bool {
         let is_mapped = || {

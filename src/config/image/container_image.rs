@@ -182,7 +182,8 @@ pub(super) fn expose_listeners(
 ) {
     let has_own_listeners = statics.contains("listeners");
     if client_port.is_none() && !keeps_default_port(statics) {
-        derive_listeners(statics);
+        // A published port does not reach the container's loopback.
+        derive_listeners(statics, |_| true);
     }
     statics.set_if_absent("ottla.http.host", "0.0.0.0", ConfigOrigin::OttlaDefault);
     // `--port` would otherwise select a random HTTP port, which cannot be mapped in advance.

@@ -1,7 +1,9 @@
 //! Turns the sources into a validated configuration at startup.
 
 use super::sources::StartupSources;
-use super::{existing_data, fork, local_cluster, providers, switches, test_mode, variables};
+use super::{
+    existing_data, fork, local_cluster, providers, switches, test_mode, throwaway, variables,
+};
 use crate::access;
 use crate::error::ConfigError;
 use crate::image::{ImageConventions, aliases};
@@ -14,6 +16,7 @@ use crate::keys::tiering::{SWITCH_KEY, URL_KEY};
 use crate::static_config::{ConfigOrigin, StaticConfig};
 use crate::validation::roles;
 use crate::warnings::ConfigWarnings;
+use ottla_base::common::is_loopback_host;
 
 /// Merges and validates all sources, and returns the configuration with warnings for the operator.
 ///
@@ -48,7 +51,7 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
         image.complete(&mut statics, sources)?;
     } else {
         if sources.port.is_none() {
-            variables::derive_listeners(&mut statics);
+            variables::derive_listeners(&mut statics, |host| !is_loopback_host(host));
         }
         sources.apply_port_and_defaults(&mut statics)?;
     }
@@ -57,6 +60,7 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
     }
     switches::expand(&mut statics)?;
     test_mode::apply_defaults(&mut statics);
+    throwaway::apply_defaults(&mut statics, sources);
     if sources.port == Some(0) && statics.contains("ottla.registry") {
         statics.set_if_absent("ottla.registry.port", "0", crate::ConfigOrigin::OttlaDefault);
     }

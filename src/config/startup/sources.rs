@@ -3,6 +3,7 @@
 
 use std::ffi::OsString;
 
+use super::throwaway::ThrowawayReason;
 use super::{java_options, variables};
 use crate::error::ConfigError;
 use crate::keys::broker::NodeKeys;
@@ -29,6 +30,8 @@ pub struct StartupSources {
     pub port: Option<u16>,
     /// The sources are those of another broker, and what the two cannot share is to be left out.
     pub is_fork: bool,
+    /// What the command line shows, apart from the settings.
+    pub throwaway: Option<ThrowawayReason>,
     /// Set once `zookeeper.connect` has led to a controller. A broker without an id derives one from
     /// this random number.
     pub zookeeper_seed: Option<u64>,
@@ -48,6 +51,7 @@ impl Default for StartupSources {
             arguments: Vec::new(),
             port: None,
             is_fork: false,
+            throwaway: None,
             zookeeper_seed: None,
             files,
         }

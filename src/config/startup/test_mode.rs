@@ -41,7 +41,7 @@ pub(crate) fn apply_defaults(statics: &mut StaticConfig) {
         };
         statics.set(key, text, origin);
     }
-    if !statics.raw_value(TEST_KEY).is_some_and(|text| text.eq_ignore_ascii_case("true")) {
+    if !is_on(statics) {
         return;
     }
     if KeyDialect::of(statics) == KeyDialect::Kafka3 {
@@ -52,6 +52,10 @@ pub(crate) fn apply_defaults(statics: &mut StaticConfig) {
             statics.set_if_absent(name, value, ConfigOrigin::OttlaDefault);
         }
     }
+}
+
+pub(super) fn is_on(statics: &StaticConfig) -> bool {
+    statics.raw_value(TEST_KEY).is_some_and(|text| text.eq_ignore_ascii_case("true"))
 }
 
 pub(crate) fn check(config: &BrokerConfig) -> Result<(), ConfigError> {

@@ -28,9 +28,14 @@ const SCRIPT_VARIABLES: &[&str] = &[
     "KAFKA_VERSION",
 ];
 
-/// Keys whose type allows an empty value, although no node can work with one.
-const NEVER_EMPTY_KEYS: &[&str] =
-    &["inter.broker.listener.name", "listener.security.protocol.map", "metadata.log.dir"];
+/// Keys whose type allows an empty value, although no node can work with one, or it would turn the
+/// ACLs off by mistake.
+const NEVER_EMPTY_KEYS: &[&str] = &[
+    "authorizer.class.name",
+    "inter.broker.listener.name",
+    "listener.security.protocol.map",
+    "metadata.log.dir",
+];
 
 /// The key that an environment variable sets. The prefix `KAFKA_` or `KAFKA_CFG_` is removed and
 /// the rest is lowercased; `___` becomes `-`, `__` becomes `_`, and `_` becomes `.`.
@@ -122,8 +127,8 @@ fn may_be_empty(name: &str) -> bool {
 }
 
 /// If the environment sets `advertised.listeners` but nothing sets `listeners`, listens on the
-/// advertised ports on all addresses, as the vendors' images do.
-pub(crate) fn derive_listeners(statics: &mut StaticConfig) {
+/// advertised ports. `binds_all` says for an advertised host whether to do so on all addresses.
+pub(crate) fn derive_listeners(statics: &mut StaticConfig, binds_all: fn(&str) -> bool) {
     let name = "advertised.listeners";
     let (Some(advertised), Some(origin @ ConfigOrigin::Variable(_))) =
         (statics.raw_value(name), statics.origin(name))
@@ -132,7 +137,8 @@ pub(crate) fn derive_listeners(statics: &mut StaticConfig) {
     };
     let to_wildcard = |entry: &str| {
         let (name, address) = entry.split_once("://")?;
-        Some(format!("{name}://0.0.0.0:{}", address.rsplit_once(':')?.1))
+        let (host, port) = address.rsplit_once(':')?;
+        binds_all(host.trim()).then(|| format!("{name}://0.0.0.0:{port}"))
     };
     let entries = advertised.split(',');
     let listeners: Vec<_> =

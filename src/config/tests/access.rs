@@ -26,7 +26,7 @@ fn nodes() -> [(&'static str, String); 5] {
         ("sasl", sasl.to_owned()),
         ("provider", provider),
         ("tls", tls.to_owned()),
-        ("mutual", format!("{tls};ssl.client.auth=required")),
+        ("mutual", format!("{tls};ssl.client.auth=required;ssl.truststore.location=/ca.pem")),
     ]
 }
 
@@ -389,4 +389,45 @@ fn an_added_listener_stays_closed_while_a_stored_setting_of_its_access_is_unusab
         assert_eq!(ignored.len(), 1, "{setting:?}");
         assert_eq!(config.check_dynamic(DynamicScope::Broker, &with_new_listener(&[])), Ok(()));
     }
+}
+
+#[test]
+fn a_demand_that_is_only_half_made_stops_the_start_and_names_the_remedy() {
+    let (required, store) = ("ssl.client.auth=required", "ssl.truststore.location=/ca.pem");
+    let ssl = "listeners=PLAINTEXT://h:1,SSL://h:2";
+    let sasl_ssl = "listeners=PLAINTEXT://h:1,SASL_SSL://h:2;sasl.enabled.mechanisms=PLAIN";
+    let both = "listeners=PLAINTEXT://h:1,SASL_SSL://h:2,SSL://h:3;sasl.enabled.mechanisms=PLAIN";
+    let bearer = "listeners=PLAINTEXT://h:1,SASL_PLAINTEXT://h:2,SASL_SSL://h:3;\
+                  sasl.enabled.mechanisms=OAUTHBEARER";
+    let key_set = "sasl.oauthbearer.jwks.endpoint.url=file:/keys";
+    let handler = "listener.name.sasl_plaintext.oauthbearer.sasl.server.callback.handler.class";
+    let validator = format!("{handler}={MODULES}.oauthbearer.OAuthBearerValidatorCallbackHandler");
+    let own_auth = "listener.name.sasl_ssl.ssl.client.auth";
+    #[rustfmt::skip]
+    let table = [
+        (format!("{ssl};{required}"),                                      Some("`ssl.truststore.location`")),
+        (format!("{ssl};ssl.client.auth=requested"),                       Some("`ssl.truststore.location`")),
+        (format!("{ssl};{required};{store}"),                              None),
+        (format!("{sasl_ssl};{required};{store}"),                         Some(own_auth)),
+        (format!("{sasl_ssl};{required};{store};{own_auth}=none"),         None),
+        (format!("{both};{required};{store}"),                             None),
+        (bearer.to_owned(),                                                None),
+        (format!("{bearer};{key_set}"),                                    Some(handler)),
+        (format!("{bearer};listener.name.typo.{key_set}"),                 Some(handler)),
+        (format!("{bearer};{key_set};{validator}"),                        None),
+        (format!("{bearer};{key_set};{validator};listener.name.sasl_ssl.{key_set}"), Some("sasl_ssl.oauthbearer")),
+    ];
+    for (settings, remedy) in table {
+        let error = start(&settings, &[], &[]).err();
+        assert_eq!(error.is_some(), remedy.is_some(), "{settings}: {error:?}");
+        assert!(error.iter().zip(remedy).all(|(text, it)| text.contains(it)), "{error:?}");
+    }
+}
+
+#[test]
+fn only_a_setting_that_is_empty_on_purpose_may_leave_acls_unenforced() {
+    let variable = [("KAFKA_AUTHORIZER_CLASS_NAME", "")];
+    assert!(start("", &[], &[]).unwrap().ignores_acls_unasked());
+    assert!(start("", &variable, &[]).unwrap().ignores_acls_unasked());
+    assert!(!start("authorizer.class.name=", &[], &[]).unwrap().ignores_acls_unasked());
 }

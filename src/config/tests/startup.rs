@@ -218,3 +218,22 @@ fn an_error_names_the_line_that_it_comes_from() {
         }
     }
 }
+
+#[test]
+fn outside_the_image_a_loopback_name_is_listened_on_only_there() {
+    #[rustfmt::skip]
+    let table = [
+        // advertised      image  bound
+        ("localhost",      "0",   "localhost"),
+        ("127.0.0.2",      "0",   "127.0.0.2"),
+        ("[::1]",          "0",   "::1"),
+        ("broker.example", "0",   "0.0.0.0"),
+        ("localhost",      "1",   "0.0.0.0"),
+    ];
+    for (host, image, bound) in table {
+        let advertised = format!("PLAINTEXT://{host}:9099");
+        let variables = [("KAFKA_ADVERTISED_LISTENERS", &*advertised), ("OTTLA_IMAGE", image)];
+        let listener = &load(&environment(&variables)).unwrap().0.listeners.client[0];
+        assert_eq!((&*listener.host, listener.port), (bound, 9099), "{host} {image}");
+    }
+}

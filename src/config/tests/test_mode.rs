@@ -96,3 +96,22 @@ fn a_containers_variable_among_the_settings_is_named_with_its_key() {
     let (_, warnings) = load(&file("KAFKA_NUM_PARTITIONS=3")).unwrap();
     assert_eq!(warnings.unknown, [("KAFKA_NUM_PARTITIONS".to_owned(), Some("num.partitions"))]);
 }
+
+#[test]
+fn a_broker_is_throwaway_under_test_or_on_the_mark_of_a_testcontainers_module() {
+    let script = "/tmp/testcontainers_start.sh";
+    let (test, image) = (("OTTLA_TEST", "1"), ("OTTLA_IMAGE", "1"));
+    #[rustfmt::skip]
+    let table = [
+        (test,                script,      Some(ThrowawayReason::Test)),
+        (image,               script,      Some(ThrowawayReason::Testcontainers { script })),
+        (image,               "/start.sh", None),
+        (("OTTLA_TEST", "0"), script,      None),
+    ];
+    for (variable, path, reason) in table {
+        let files = ottla_base::env::Files::with_contents(&[(path, "")]);
+        let config = load(&StartupSources { files, ..environment(&[variable]) }).unwrap().0;
+        assert_eq!(config.throwaway(), reason, "{variable:?} {path}");
+        assert_eq!(config.ottla.registry_delete_topic_enable, reason.is_some());
+    }
+}

@@ -87,6 +87,18 @@ impl NodeKeys {
     }
 }
 
+impl BrokerConfig {
+    /// The `host:port` at which other nodes reach this controller, if there are any.
+    pub fn own_quorum_address(&self) -> Option<String> {
+        if !self.node.has_controller_role() || !self.node.needs_other_nodes() {
+            return None;
+        }
+        let named = self.listeners.controller_advertised.iter().find(|it| !it.host.is_empty());
+        let advertised = named.map(|it| format_address(&it.host, it.port));
+        self.node.own_voter().map(|voter| voter.address).or(advertised)
+    }
+}
+
 fn parse_voter(entry: &str) -> Result<Voter, ConfigError> {
     let Some((id, address)) = entry.split_once('@') else {
         return Err(ConfigError::rule(format!(

@@ -1,12 +1,11 @@
 //! What the settings and the formatting of its disk say about a node's place in the quorum.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::import::{ImportedMetadata, InitialVoters};
-use ottla_base::common::HostAndPort;
+use ottla_base::common::{HostAndPort, is_loopback_host};
 use ottla_config::{BrokerConfig, Voter};
 use ottla_metadata::{Endpoint, Image, MetadataDelta};
 use ottla_quorum::{Contact, Founding, QuorumTimeouts, VoterSource};
@@ -91,12 +90,8 @@ fn is_own_address(config: &BrokerConfig, address: &str) -> bool {
     listeners.controller.iter().chain(&listeners.controller_advertised).any(|own| {
         let is_everywhere = matches!(own.host.as_str(), "" | "0.0.0.0" | "::");
         let is_local = is_everywhere || (own.host == "localhost" && host == "127.0.0.1");
-        own.port == port && (own.host == host || (is_local && is_loopback(host)))
+        own.port == port && (own.host == host || (is_local && is_loopback_host(host)))
     })
-}
-
-fn is_loopback(host: &str) -> bool {
-    host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
 }
 
 /// With whom a controller that has no metadata log may found a cluster. One that `has_history`
@@ -130,13 +125,13 @@ pub fn unreachable_reason(config: &BrokerConfig, own: &Endpoint, image: &Image) 
         return Some(format!("broker {} advertises {address} too", twin.id));
     }
     let is_remote =
-        |other: &String| HostAndPort::parse(other).is_some_and(|it| !is_loopback(it.host));
+        |other: &String| HostAndPort::parse(other).is_some_and(|it| !is_loopback_host(it.host));
     let peers = others().flat_map(|broker| &broker.endpoints).filter(|it| it.name == own.name);
     let remote = other_controllers(config)
         .into_iter()
         .chain(peers.map(Endpoint::address))
         .find(is_remote)?;
-    is_loopback(&own.host).then(|| format!("{address} is local to this host, unlike {remote}"))
+    is_loopback_host(&own.host).then(|| format!("{address} is local to this host, unlike {remote}"))
 }
 
 /// Warns if [`unreachable_reason`] finds one, and returns whether it did.

@@ -49,6 +49,7 @@ impl MetadataDir {
         let is_formatted = is_dedicated && exists(&env.files, &parent.join(META_PROPERTIES))?;
         let lock = || LockedDir::acquire(&env.files, parent, identity);
         let dedicated_parent = is_formatted.then(lock).transpose()?;
+        dedicated_parent.iter().for_each(LockedDir::restrict_to_group);
         let is_prepared = dedicated_parent.is_some() || exists(&env.files, &dir)?;
         let log = QuorumStorage::load_and_preview(&env.files, &dir, committed_metadata.clone())?;
         if let Some(error) = committed_metadata.failure().borrow().clone() {
@@ -157,16 +158,11 @@ pub fn check_features(image: &Image) -> Result<(), NodeError> {
     Ok(())
 }
 
-/// Warns if the cluster has ACLs that this node ignores, as when `authorizer.class.name` was lost
-/// in a move from Kafka.
-pub fn warn_about_unenforced_acls(image: &Image, config: &BrokerConfig) {
-    let acls = image.acls().len();
-    if acls > 0 && !config.security.has_authorizer() {
-        tracing::warn!(
-            acls,
-            "the cluster has ACLs, but this node allows everything: set authorizer.class.name to \
-             org.apache.kafka.metadata.authorizer.StandardAuthorizer to enforce them"
-        );
+/// A typing error in one key must not open what the stored ACLs protect.
+pub fn check_acls_are_enforced(image: &Image, config: &BrokerConfig) -> Result<(), NodeError> {
+    match image.acls().len() {
+        count @ 1.. if config.ignores_acls_unasked() => Err(NodeError::NoAuthorizer { count }),
+        _ => Ok(()),
     }
 }
 

@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::BucketError;
 use super::rewind::UploadedEnds;
+use crate::directories::metadata_dir::check_acls_are_enforced;
 use crate::settings;
 use ottla_base::common::{BrokerId, IntoBTree, TopicId, TopicName};
 use ottla_config::{BrokerConfig, Moment};
@@ -72,8 +73,7 @@ pub(super) fn can_reopen(mark: i64, moment: Option<Moment>, owner: &Owner) -> bo
 }
 
 pub(super) fn check_authorizer(image: &Image, config: &BrokerConfig) -> Result<(), BucketError> {
-    let is_enforced = image.acls().iter().next().is_none() || config.security.has_authorizer();
-    if is_enforced { Ok(()) } else { Err(BucketError::NoAuthorizer) }
+    check_acls_are_enforced(image, config).map_err(|_| BucketError::NoAuthorizer)
 }
 
 impl RestorePlan<'_> {

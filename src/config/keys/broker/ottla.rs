@@ -77,8 +77,9 @@ config_keys! {
     /// The origins, such as `https://tools.example.com`, whose pages may call the schema registry.
     registry_allowed_origins: Vec<String> = "", Any;
         key "ottla.registry.allowed.origins", dynamic ReadOnly;
-    /// Whether the topic `_schemas` may be deleted while the schema registry is on.
-    registry_delete_topic_enable: bool = "true", Any;
+    /// Whether the topic `_schemas` may be deleted once the schema registry uses it. On a throwaway
+    /// broker the default is `true`.
+    registry_delete_topic_enable: bool = "false", Any;
         key "ottla.registry.delete.topic.enable", dynamic ReadOnly;
     /// `user:password` pairs, separated by commas. Turns on PLAIN and SCRAM with these users on
     /// every listener. The first user is the node's own, and a super user.

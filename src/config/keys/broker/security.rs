@@ -9,7 +9,8 @@ config_keys! {
     /// The authorizer, delegation tokens and failed logins.
     SecurityKeys;
 
-    /// `org.apache.kafka.metadata.authorizer.StandardAuthorizer` turns ACLs on.
+    /// `org.apache.kafka.metadata.authorizer.StandardAuthorizer` turns ACLs on. A cluster that has
+    /// ACLs starts without it only if a file or an argument sets this to nothing.
     authorizer_class_name: String = "", Any;
         key "authorizer.class.name", dynamic ReadOnly;
     /// Principals that may do everything, separated by semicolons: `User:admin;User:CN=node`.
