@@ -2,6 +2,7 @@
 //! signals, allocator), runs a node or a local cluster until a signal arrives, and chooses the exit
 //! code.
 
+use std::convert::Infallible;
 use std::fmt::Display;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::panic::PanicHookInfo;
@@ -272,16 +273,24 @@ async fn run_server(
     stdout: BackgroundWriter,
 ) -> Result<(), Failure> {
     let options = *launch.options;
-    options.notices.log();
+    options.log_notices();
     let directories = absolute_paths(options.config.log.directories(), &env.files);
     let is_image = options.is_image;
     let (node_id, is_broker) = (options.config.node.node_id, options.config.node.has_broker_role());
     let protocol = options.config.listeners.first_protocol();
+    let voter_address = options.config.own_quorum_address().filter(|_| is_image);
+    let vouching = async {
+        if let Some(address) = voter_address {
+            image::vouch_for_unnamed_node(&env, &address).await;
+        }
+        std::future::pending::<Infallible>().await
+    };
     let server = tokio::select! {
         biased;
         server = Server::start(options, env.clone()) => server.map_err(NodeError::into_failure)?,
         // A node of several may wait for its quorum for ever.
         () = lifecycle.wait_for_stop_request() => return Ok(()),
+        never = vouching => match never {},
     };
     let ports = match (&launch.redpanda_ports, &server) {
         (Some(ports), Server::Node(node)) if is_broker => ports.open(node.broker(), is_image),

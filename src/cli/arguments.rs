@@ -41,7 +41,7 @@ pub(super) struct Arguments {
     data_dir: Option<String>,
     /// Keep data in a new directory that a clean shutdown removes
     #[arg(long, conflicts_with = "data_dir", help_heading = "Broker")]
-    ephemeral: bool,
+    pub ephemeral: bool,
     /// Create a topic before the broker is ready; may be given several times (OTTLA_TOPICS)
     #[arg(long, value_name = "NAME[:PARTITIONS[:REPLICAS]][:KEY=VALUE]...")]
     #[arg(help_heading = "Broker")]

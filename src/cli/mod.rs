@@ -23,7 +23,7 @@ pub use test_call::TestCall;
 use arguments::{Arguments, Invocation};
 use ottla_base::common::{Failure, IntoBTree, Secret};
 use ottla_base::env::{Files, Random};
-use ottla_config::{self as config, ConfigOrigin, ConfigWarnings, StartupSources};
+use ottla_config::{self as config, ConfigOrigin, ConfigWarnings, StartupSources, ThrowawayReason};
 use ottla_node::{NodeOptions, TopicList, TopicSpec};
 use ottla_vendors::{image, redpanda, registry_service::RegistryService, zookeeper};
 
@@ -101,6 +101,11 @@ pub fn parse(
     let words = redpanda.as_ref().map_or(words, |it| it.arguments.clone());
     let arguments = match arguments::parse(&words)? {
         Invocation::Run(arguments) => *arguments,
+        Invocation::Healthcheck { bootstrap: None }
+            if sources.is_image() && image::is_awaiting_name(&context.files) =>
+        {
+            return Ok(Command::Show("healthy: it starts, and waited for its name\n".to_owned()));
+        }
         Invocation::Healthcheck { bootstrap } => {
             let bootstrap = bootstrap.or_else(|| {
                 sources.is_image().then(|| image::published_addresses(&context.files))?
@@ -158,7 +163,7 @@ fn apply_vendors(
     may_ask: bool,
 ) -> Result<Option<redpanda::RedpandaPorts>, Failure> {
     if let Some(connect) = options.config.undecided_zookeeper(sources).filter(|_| may_ask) {
-        if let Some(warning) = zookeeper::reason_to_run_alone(&connect)? {
+        if let Some(warning) = zookeeper::reason_to_run_alone(&connect, &options.config)? {
             options.notices.container.push(warning);
         } else {
             sources.zookeeper_seed = Some(Random::Os.next_u64());
@@ -192,6 +197,10 @@ fn add_arguments(
     sources.arguments.extend(arguments.settings());
     sources.port = arguments.port;
     sources.is_fork = arguments.fork.is_some();
+    // `--open` has a temporary directory too, but the records of a real cluster.
+    if arguments.ephemeral {
+        sources.throwaway = Some(ThrowawayReason::Ephemeral);
+    }
     let path = match arguments.config.clone() {
         None if sources.is_image() => image::settings_file(sources)?,
         path => path,

@@ -2,9 +2,10 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
+use std::time::Duration;
 
-use ottla_base::common::Failure;
-use ottla_base::env::{Files, process};
+use ottla_base::common::{Failure, HostAndPort};
+use ottla_base::env::{Env, Files, process};
 use ottla_config::lookup::first_visible;
 use ottla_config::{BrokerConfig, SecurityProtocol, StartupSources};
 use ottla_node::TopicList;
@@ -24,6 +25,14 @@ const SETTINGS_FILES: &[&str] = &[
 /// The health check sees neither the broker's arguments nor the variables of its start script, so
 /// the broker leaves its address here. The second place is writable on a read-only root.
 const ADDRESS_FILES: [&str; 2] = ["/tmp/.ottla-address", "/dev/shm/.ottla-address"];
+
+/// Stands in such a file while the node starts under an orchestrator that withholds its name.
+const AWAITING_NAME: &str = "awaiting its name";
+/// Elsewhere, a container's name resolves well within this time.
+const NAME_DELAY: Duration = Duration::from_secs(3);
+/// A name that is still unknown by then is a mistake.
+const NAME_WAIT_MAX: Duration = Duration::from_secs(120);
+const LOOKUP_INTERVAL: Duration = Duration::from_millis(500);
 
 pub fn settings_file(sources: &StartupSources) -> Result<Option<String>, Failure> {
     let named = sources.mounted_config_dir().map(|dir| format!("{dir}/server.properties"));
@@ -62,6 +71,49 @@ pub(super) fn publish(files: &Files, text: &str) {
     if !ADDRESS_FILES.iter().any(|path| files.write(path.as_ref(), text.as_bytes()).is_ok()) {
         tracing::warn!("/tmp and /dev/shm are not writable: the health check asks localhost:9092");
     }
+}
+
+/// Docker Swarm gives a service its name only once it is healthy, and a quorum forms only with the
+/// names. So a controller whose own `address` does not resolve passes the health check while it starts.
+pub async fn vouch_for_unnamed_node(env: &Env, address: &str) {
+    // An earlier run of this container may have left the mark.
+    if is_awaiting_name(&env.files) {
+        publish(&env.files, "");
+    }
+    if resolves_within(env, address, NAME_DELAY).await {
+        return;
+    }
+    tracing::warn!(
+        address,
+        "this node's own name does not resolve; the health check passes meanwhile, because Docker \
+         Swarm publishes a name only then"
+    );
+    publish(&env.files, AWAITING_NAME);
+    if !resolves_within(env, address, NAME_WAIT_MAX).await {
+        publish(&env.files, "");
+    }
+}
+
+pub fn is_awaiting_name(files: &Files) -> bool {
+    let has_mark =
+        |path: &&str| files.read(path.as_ref()).is_ok_and(|it| it == AWAITING_NAME.as_bytes());
+    ADDRESS_FILES.iter().any(has_mark)
+}
+
+async fn resolves_within(env: &Env, address: &str, timeout: Duration) -> bool {
+    let resolution = async {
+        while look_up(env, address).await.is_none() {
+            env.clock.sleep(LOOKUP_INTERVAL).await;
+        }
+    };
+    env.clock.timeout_at(env.clock.deadline_in(timeout), resolution).await.is_some()
+}
+
+/// Resolves the host of `host:port` once.
+pub(crate) async fn look_up(env: &Env, address: &str) -> Option<Vec<SocketAddr>> {
+    let (net, address) = (env.net.clone(), address.to_owned());
+    let lookup = move || net.resolve(HostAndPort::parse(&address)?.host, 0).ok();
+    env.tasks.spawn_blocking(lookup).await.ok()?
 }
 
 pub fn published_addresses(files: &Files) -> Option<String> {

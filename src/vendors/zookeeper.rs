@@ -1,5 +1,8 @@
 //! Finds out who is at the addresses of an empty broker's `zookeeper.connect`. It asks with `srvr`,
 //! the one word that a real ZooKeeper answers by default.
+//!
+//! The broker runs alone only on an answer. A name or a service that is late says nothing, and each
+//! broker that went on without it would found a cluster of its own.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -10,40 +13,55 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 
-use ottla_base::common::{Failure, HostAndPort};
+use crate::image::look_up;
+use ottla_base::common::{Failure, HostAndPort, RetryBackoff};
 use ottla_base::env::{Dialer, Env, Net, Signals, Tasks, TerminationSignal};
-use ottla_config::ZooKeeperConnect;
+use ottla_config::{BrokerConfig, ZooKeeperConnect};
 use ottla_node::NodeError;
 
-/// A container's name resolves once it is started, and people remove that service.
-const NAME_WAIT_MAX: Duration = Duration::from_secs(1);
-const PORT_WAIT_MAX: Duration = Duration::from_secs(15);
+/// The image's `zookeeper-server-start` leaves this file where it has started nothing.
+const NO_ZOOKEEPER_MARK: &str = "/tmp/.ottla-no-zookeeper";
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(5);
 const ANNOUNCEMENT_DELAY: Duration = Duration::from_secs(2);
-const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+const RETRY_DELAY_MAX: Duration = Duration::from_millis(250);
 const ANSWER_BYTES_MAX: u64 = 4096;
 
-/// What an address leads to. The texts of all but the first say why the broker runs alone.
+/// What an address leads to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 enum Finding {
     #[error("is Ottla's controller")]
     Controller,
     #[error("is a real ZooKeeper or another program")]
     Stranger,
-    #[error("is this broker's own host")]
+    #[error("is this broker's own host, where a script has started no ZooKeeper")]
     OwnHost,
     #[error("does not resolve")]
     NoName,
-    #[error("has not answered for {PORT_WAIT_MAX:?}")]
+    #[error("does not answer")]
     Silence,
 }
 
+/// What the broker's settings say about the wait.
+#[derive(Clone, Copy)]
+struct Patience {
+    timeout: Duration,
+    is_throwaway: bool,
+}
+
 /// Returns `None` if the broker is to join, and else the warning with which it runs alone.
-pub fn reason_to_run_alone(connect: &ZooKeeperConnect) -> Result<Option<String>, Failure> {
+///
+/// # Errors
+/// Nobody has answered within `initial.broker.registration.timeout.ms`.
+pub fn reason_to_run_alone(
+    connect: &ZooKeeperConnect,
+    config: &BrokerConfig,
+) -> Result<Option<String>, Failure> {
+    let timeout = config.node.initial_broker_registration_timeout;
+    let patience = Patience { timeout, is_throwaway: config.throwaway().is_some() };
     let to_failure = |error| NodeError::Runtime(error).into_failure();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(to_failure)?;
-    let findings = runtime.block_on(async {
+    let finding = runtime.block_on(async {
         let env = Env::real(Net::default(), Tasks::current());
         tokio::select! {
             biased;
@@ -52,29 +70,35 @@ pub fn reason_to_run_alone(connect: &ZooKeeperConnect) -> Result<Option<String>,
                 failure.exit_code = signal.exit_code();
                 Err(failure)
             }
-            findings = ask_all(&env, &connect.addresses) => Ok(findings),
-            never = announce_wait(&env, connect) => match never {},
+            finding = ask_all(&env, &connect.addresses, patience) => Ok(finding),
+            never = announce_wait(&env, connect, timeout) => match never {},
         }
     });
     // A lookup may still hang.
     runtime.shutdown_background();
-    Ok(findings?.map(|findings| {
-        format!(
-            "this broker runs alone, and will as long as it keeps its data, because {findings}. If \
-             it is the only one, remove zookeeper.connect ({}). For one cluster of several, {}, \
-             name it in the brokers' `depends_on`, and start them empty",
-            connect.origin,
-            service_advice(connect)
-        )
-    }))
+    let (address, finding) = finding?;
+    match finding {
+        Finding::Controller => Ok(None),
+        Finding::Stranger | Finding::OwnHost => Ok(Some(format!(
+            "this broker runs alone, and will as long as it keeps its data, because {address} \
+             {finding}. {}, and start the brokers empty",
+            advice(connect)
+        ))),
+        Finding::NoName | Finding::Silence => {
+            let reason = format!("{address} {finding}, and this broker has waited for {timeout:?}");
+            Err(Failure::runtime(reason).at(&connect.origin).hint(advice(connect)))
+        }
+    }
 }
 
 /// Some ZooKeeper images need no variables, and nothing else tells their service from a broker.
-fn service_advice(connect: &ZooKeeperConnect) -> String {
+fn advice(connect: &ZooKeeperConnect) -> String {
     let first = connect.addresses.iter().find_map(|address| HostAndPort::parse(address));
     let port = first.map(|address| format!(": {}", address.port)).unwrap_or_default();
     format!(
-        "give the ZooKeeper service Ottla's `image:` and the variable `ZOOKEEPER_CLIENT_PORT{port}`"
+        "If this is the only broker, remove zookeeper.connect ({}). For one cluster of several, \
+         give the ZooKeeper service Ottla's `image:` and the variable `ZOOKEEPER_CLIENT_PORT{port}`",
+        connect.origin
     )
 }
 
@@ -88,72 +112,66 @@ async fn signal_to_init() -> io::Result<TerminationSignal> {
 }
 
 /// The logger does not exist yet, because it depends on the settings.
-async fn announce_wait(env: &Env, connect: &ZooKeeperConnect) -> Infallible {
+async fn announce_wait(env: &Env, connect: &ZooKeeperConnect, timeout: Duration) -> Infallible {
     env.clock.sleep(ANNOUNCEMENT_DELAY).await;
+    let (addresses, advice) = (connect.addresses.join(","), advice(connect));
     let _ = writeln!(
         io::stderr(),
-        "waiting up to {PORT_WAIT_MAX:?} for a controller at {} ({}); {}",
-        connect.addresses.join(","),
-        connect.origin,
-        service_advice(connect)
+        "waiting up to {timeout:?} for a controller at {addresses}. {advice}"
     );
     pending().await
 }
 
-/// Returns `None` as soon as one address leads to a controller, and else what was found.
-async fn ask_all(env: &Env, addresses: &[String]) -> Option<String> {
+/// Returns the first address that answers, or else the last that has not, with what was found there.
+async fn ask_all(env: &Env, addresses: &[String], patience: Patience) -> (String, Finding) {
     let (sender, mut receiver) = mpsc::unbounded_channel();
     for address in addresses {
         let (own_env, address, sender) = (env.clone(), address.clone(), sender.clone());
         env.tasks.spawn_control(async move {
-            let finding = ask(&own_env, &address).await;
+            let finding = ask(&own_env, &address, patience).await;
             let _ = sender.send((address, finding));
         });
     }
     drop(sender);
-    let mut findings = Vec::new();
-    while let Some((address, finding)) = receiver.recv().await {
-        if finding == Finding::Controller {
-            return None;
+    let mut last = (String::new(), Finding::Silence);
+    while let Some(next) = receiver.recv().await {
+        last = next;
+        if !matches!(last.1, Finding::NoName | Finding::Silence) {
+            break;
         }
-        findings.push(format!("{address} {finding}"));
     }
-    Some(findings.join(", "))
+    last
 }
 
-async fn ask(env: &Env, address: &str) -> Finding {
-    let clock = &env.clock;
-    let started_at = clock.now();
-    let Some(resolved) = resolve(env, address).await else { return Finding::NoName };
-    // The dialer's own look-up will take as long.
-    let deadline = clock.deadline_in(PORT_WAIT_MAX + (clock.now() - started_at));
-    let dialer = Dialer::new(env);
+async fn ask(env: &Env, address: &str, patience: Patience) -> Finding {
+    let deadline = env.clock.deadline_in(patience.timeout);
+    let mut backoff = RetryBackoff::default();
     loop {
-        let answer_by = deadline.min(clock.deadline_in(ANSWER_WAIT_MAX));
-        let answer = clock.timeout_at(answer_by, exchange(&dialer, address)).await;
-        match answer.and_then(Result::ok).filter(|answer| !answer.is_empty()) {
-            Some(answer) if answer.contains("Ottla") => return Finding::Controller,
-            Some(_) => return Finding::Stranger,
-            // Testcontainers' modules name `localhost`, and must not wait for it.
-            None if resolved.iter().any(|it| is_own(&env.net, it.ip())) => return Finding::OwnHost,
-            None if clock.now() >= deadline => return Finding::Silence,
-            None => clock.sleep(RETRY_INTERVAL).await,
+        let finding = ask_once(env, address, patience).await;
+        if !matches!(finding, Finding::NoName | Finding::Silence) || env.clock.now() >= deadline {
+            return finding;
         }
+        env.clock.sleep(backoff.next_delay(RETRY_DELAY_MAX)).await;
     }
 }
 
-/// Repeats a failed look-up for a while. One that is merely slow says nothing about the name.
-async fn resolve(env: &Env, address: &str) -> Option<Vec<SocketAddr>> {
-    let last_attempt_at = env.clock.deadline_in(NAME_WAIT_MAX);
-    while env.clock.now() < last_attempt_at {
-        let (net, address) = (env.net.clone(), address.to_owned());
-        let lookup = move || net.resolve(HostAndPort::parse(&address)?.host, 0).ok();
-        if let Ok(Some(resolved)) = env.tasks.spawn_blocking(lookup).await {
-            return Some(resolved);
-        }
-        env.clock.sleep(RETRY_INTERVAL).await;
+async fn ask_once(env: &Env, address: &str, patience: Patience) -> Finding {
+    let started_at = env.clock.now();
+    let Some(resolved) = look_up(env, address).await else { return Finding::NoName };
+    // The dialer's own look-up will take as long.
+    let deadline = env.clock.deadline_in(ANSWER_WAIT_MAX + (env.clock.now() - started_at));
+    let answer = env.clock.timeout_at(deadline, exchange(&Dialer::new(env), address)).await;
+    // Testcontainers' modules name `localhost`, but so do brokers on the host's network.
+    let expects_nobody = || {
+        let has_mark = env.files.try_exists(NO_ZOOKEEPER_MARK.as_ref()).unwrap_or(false);
+        (patience.is_throwaway || has_mark) && resolved.iter().any(|it| is_own(&env.net, it.ip()))
+    };
+    match answer.and_then(Result::ok).filter(|answer| !answer.is_empty()) {
+        Some(answer) if answer.contains("Ottla") => Finding::Controller,
+        Some(_) => Finding::Stranger,
+        None if expects_nobody() => Finding::OwnHost,
+        None => Finding::Silence,
     }
-    None
 }
 
 /// The other loopback addresses stand for other hosts where several nodes share a machine.
@@ -178,8 +196,14 @@ mod tests {
 
     /// Asks `host`, where a server gives `answer` from the second `opens_at` on. Returns the finding
     /// and the seconds that it took.
-    async fn ask_server(host: &str, opens_at: u64, answer: &str) -> (Finding, u64) {
+    async fn ask_server(
+        host: &str,
+        opens_at: u64,
+        answer: &str,
+        is_throwaway: bool,
+    ) -> (Finding, u64) {
         let env = Env::simulated(0);
+        let patience = Patience { timeout: Duration::from_secs(60), is_throwaway };
         let start = env.clock.now();
         let server = async {
             if opens_at > 0 {
@@ -197,23 +221,29 @@ mod tests {
         tokio::select! {
             biased;
             _ = server => unreachable!(),
-            finding = ask(&env, &address) => (finding, (env.clock.now() - start).as_secs()),
+            finding = ask(&env, &address, patience) => (finding, (env.clock.now() - start).as_secs()),
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_broker_waits_only_for_another_host_that_does_not_answer_yet() {
-        let controller = "Zookeeper version: none, this is Ottla";
-        for (host, opens_at, answer, expected) in [
-            ("127.0.0.2", 14, controller, (Finding::Controller, 14)),
-            ("127.0.0.2", 16, controller, (Finding::Silence, 15)),
-            ("127.0.0.2", 0, "", (Finding::Silence, 15)),
-            ("127.0.0.2", 3, "Zookeeper version: 3.8.4", (Finding::Stranger, 3)),
-            ("localhost", 0, controller, (Finding::Controller, 0)),
-            ("localhost", 1, controller, (Finding::OwnHost, 0)),
-            ("localhost", 0, "", (Finding::OwnHost, 0)),
-        ] {
-            assert_eq!(ask_server(host, opens_at, answer).await, expected, "{host} {answer}");
+    async fn a_broker_waits_for_a_late_service_unless_a_test_has_named_its_own_host() {
+        let (controller, real) =
+            ("Zookeeper version: none, this is Ottla", "Zookeeper version: 3.8.4");
+        #[rustfmt::skip]
+        let table = [
+            // host       opens  answer      throwaway
+            ("127.0.0.2", 59,    controller, false, (Finding::Controller, 59)),
+            ("127.0.0.2", 59,    controller, true,  (Finding::Controller, 59)),
+            ("127.0.0.2", 62,    controller, false, (Finding::Silence, 60)),
+            ("127.0.0.2", 0,     "",         false, (Finding::Silence, 60)),
+            ("127.0.0.2", 3,     real,       false, (Finding::Stranger, 3)),
+            ("localhost", 20,    controller, false, (Finding::Controller, 20)),
+            ("localhost", 0,     controller, true,  (Finding::Controller, 0)),
+            ("localhost", 1,     controller, true,  (Finding::OwnHost, 0)),
+        ];
+        for (host, opens_at, answer, is_throwaway, expected) in table {
+            let finding = ask_server(host, opens_at, answer, is_throwaway).await;
+            assert_eq!(finding, expected, "{host} {opens_at} {answer}");
         }
     }
 }
