@@ -3,7 +3,7 @@
 
 use std::fmt;
 use std::io;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::sync::Semaphore;
 
-use ottla_base::common::{Failure, HostAndPort, format_address};
+use ottla_base::common::{Failure, HostAndPort, format_address, is_loopback_host};
 use ottla_base::env::{Dialer, Env, JoinHandle, Listener, Stream};
 use ottla_base::telemetry::RateLimit;
 
@@ -52,7 +52,7 @@ impl Address {
     }
 
     pub fn is_loopback(&self) -> bool {
-        self.host == "localhost" || self.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+        is_loopback_host(&self.host)
     }
 
     pub fn listen(&self, env: &Env) -> Result<Listener, Failure> {
@@ -86,17 +86,17 @@ impl OpenPort {
     pub(super) fn new<F: Future<Output: Send> + Send + 'static>(
         listener: Listener,
         env: &Env,
-        serve: impl Fn(Stream) -> F + Send + 'static,
+        serve: impl Fn(Stream, SocketAddr) -> F + Send + 'static,
     ) -> Self {
         let (tasks, clock) = (env.tasks.clone(), env.clock.clone());
         let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         Self(env.tasks.spawn_data(async move {
             while let Ok(place) = places.clone().acquire_owned().await {
-                let Ok((stream, _)) = listener.accept().await else {
+                let Ok((stream, peer)) = listener.accept().await else {
                     clock.sleep(ACCEPT_BACKOFF).await;
                     continue;
                 };
-                let connection = serve(stream);
+                let connection = serve(stream, peer);
                 tasks.spawn_data(async move {
                     connection.await;
                     drop(place);
@@ -110,7 +110,7 @@ impl OpenPort {
         let log_limit = RateLimit::once_per(LOG_INTERVAL);
         let relay =
             Arc::new(Relay { dialer: Dialer::new(env), targets, current: 0.into(), log_limit });
-        Self::new(listener, env, move |client| relay.clone().serve(client))
+        Self::new(listener, env, move |client, _| relay.clone().serve(client))
     }
 }
 

@@ -9,7 +9,7 @@ use prometheus::proto::MetricType;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts};
 
 use super::distribution::Distribution;
-use super::page::{FamilySection, MetricsPage};
+use super::page::{FamilySection, MetricsDetail, MetricsPage};
 use super::scrape::Scrape;
 use super::table::Metrics;
 use crate::common::{CompactSort, ShardedCounter, lock};
@@ -44,14 +44,14 @@ impl Metrics {
 
     /// Renders all metrics in the Prometheus text format, version 0.0.4.
     pub fn render(&self) -> String {
-        self.scrape().render()
+        self.scrape(MetricsDetail::All).render()
     }
 
     /// Reads the current values of all metrics.
-    pub fn scrape(&self) -> Scrape {
-        let mut page = MetricsPage::new();
+    pub fn scrape(&self, detail: MetricsDetail) -> Scrape {
+        let mut page = MetricsPage::new(detail);
         lock(&self.scrape_callbacks).iter_mut().for_each(|callback| callback(&mut page));
-        page.finish(self.sections())
+        page.finish(self.sections(detail))
     }
 }
 
@@ -244,6 +244,35 @@ mod tests {
                 lines_containing(&metrics, "log_size"),
                 ["# TYPE kafka_log_log_size gauge", &line]
             );
+        }
+    }
+
+    #[test]
+    fn a_page_without_names_keeps_the_totals_and_counts_what_it_withholds() {
+        let metrics = Metrics::new();
+        metrics.bytes_in.for_topic("secret").inc_by(7);
+        metrics.dead_letters.with_label_values(&["secret"]).inc();
+        metrics.on_scrape(|page| {
+            let labels = page.share_labels(ScrapedMetric::LogSize, &["0", "secret"]);
+            page.put_shared(ScrapedMetric::LogSize, &labels, 1);
+            page.put_labelled(ScrapedMetric::QuotaTokens, &["app", "Produce", "secret"], 1);
+            page.put_families(vec!["# TYPE pushed gauge\npushed{any=\"secret\"} 1\n".to_owned()]);
+        });
+        let page = metrics.scrape(MetricsDetail::WithoutNames).render();
+        assert!(!page.contains("secret"), "{page}");
+        assert!(page.contains("_bytesin_total 7\n") && page.contains("_withheld_series 5\n"));
+        assert_eq!(lines_containing(&metrics, "secret").len(), 5);
+        assert!(metrics.render().contains("_withheld_series 0\n"));
+    }
+
+    /// A new label must be judged, or its values would reach callers without a login.
+    #[test]
+    fn the_series_for_everybody_have_only_harmless_labels() {
+        let harmless = "ackType broker clientId delayedOperation error follower listener \
+                        logDirectory networkProcessor protocol quantile request state version";
+        for family in Metrics::FAMILIES.iter().chain(ScrapedMetric::FAMILIES) {
+            let is_harmless = |label: &&str| harmless.split(' ').any(|it| it == *label);
+            assert!(family.has_names() || family.labels.iter().all(is_harmless), "{}", family.name);
         }
     }
 

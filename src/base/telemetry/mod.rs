@@ -30,7 +30,7 @@ pub use distribution::Distribution;
 pub use logging::init_logging;
 pub use metrics::TopicCounter;
 pub use node_pages::merge_node_pages;
-pub use page::{MetricsPage, push_label};
+pub use page::{MetricsDetail, MetricsPage, push_label};
 pub use rate_limit::RateLimit;
 pub use scrape::Scrape;
 pub use table::{Metrics, ScrapedMetric};

@@ -8,6 +8,17 @@ use std::fmt::{Display, Write};
 use super::scrape::{Scrape, ScrapePiece, SeriesBlock, SharedLabels};
 use super::table::ScrapedMetric;
 
+/// The labels whose values ACLs may hide.
+const NAME_LABELS: [&str; 3] = ["group", "topic", "user"];
+
+/// How much of the metrics a caller gets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MetricsDetail {
+    All,
+    /// No series that names a topic, a group or a user, and none that clients have pushed.
+    WithoutNames,
+}
+
 /// The description of a metric, from one row of `table.rs`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct MetricFamily {
@@ -30,11 +41,21 @@ pub(super) struct FamilySection {
     alias_lines: String,
     /// The series with shared labels, which follow `lines`.
     blocks: Vec<SeriesBlock>,
+    /// The number of labelled series, if they are only counted.
+    withheld_count: Option<usize>,
 }
 
 impl FamilySection {
-    pub fn new(family: &'static MetricFamily) -> Self {
-        Self { family, lines: String::new(), alias_lines: String::new(), blocks: Vec::new() }
+    pub fn new(family: &'static MetricFamily, detail: MetricsDetail) -> Self {
+        let withheld_count =
+            (family.has_names() && detail == MetricsDetail::WithoutNames).then_some(0);
+        Self {
+            family,
+            lines: String::new(),
+            alias_lines: String::new(),
+            blocks: Vec::new(),
+            withheld_count,
+        }
     }
 
     /// Adds a series. `labels` has a value for each of the family's labels, or is empty for the
@@ -42,6 +63,10 @@ impl FamilySection {
     pub fn put(&mut self, labels: &[&str], value: &dyn Display) {
         let family = self.family;
         debug_assert!(labels.is_empty() || labels.len() == family.labels.len(), "{}", family.name);
+        if let Some(count) = self.withheld_count.as_mut().filter(|_| !labels.is_empty()) {
+            *count += 1;
+            return;
+        }
         if let [label] = labels
             && let Some((prefix, rest)) = family.name.split_once('{')
             && let Some((_, suffix)) = rest.split_once('}')
@@ -62,6 +87,10 @@ impl FamilySection {
     fn put_shared(&mut self, labels: &SharedLabels, value: i64) {
         let family = self.family;
         debug_assert!(family.alias.is_none(), "{}", family.name);
+        if let Some(count) = &mut self.withheld_count {
+            *count += 1;
+            return;
+        }
         if self.blocks.last().is_none_or(SeriesBlock::is_full) {
             family.write_header(&mut self.lines, family.name, family.kind);
             self.blocks.push(SeriesBlock::new(family.name));
@@ -73,6 +102,10 @@ impl FamilySection {
 }
 
 impl MetricFamily {
+    pub fn has_names(&self) -> bool {
+        self.labels.iter().any(|label| NAME_LABELS.contains(label))
+    }
+
     /// Appends a series to `out`, preceded by the `HELP` and `TYPE` lines if it is the first.
     /// Results are ignored because writing to a `String` cannot fail.
     fn write(
@@ -121,15 +154,17 @@ pub fn push_label(out: &mut String, name: &str, text: &str) {
 /// Collects the scraped metrics of one scrape, in any order. Nothing carries over to the next
 /// scrape.
 pub struct MetricsPage {
+    detail: MetricsDetail,
     sections: Vec<FamilySection>,
     other_families: Vec<String>,
     label_text: String,
 }
 
 impl MetricsPage {
-    pub(super) fn new() -> Self {
-        let sections = ScrapedMetric::FAMILIES.iter().map(FamilySection::new).collect();
-        Self { sections, other_families: Vec::new(), label_text: String::new() }
+    pub(super) fn new(detail: MetricsDetail) -> Self {
+        let sections =
+            ScrapedMetric::FAMILIES.iter().map(|it| FamilySection::new(it, detail)).collect();
+        Self { detail, sections, other_families: Vec::new(), label_text: String::new() }
     }
 
     /// Adds rendered families that are not in the table, each with its header.
@@ -160,9 +195,18 @@ impl MetricsPage {
     }
 
     /// Completes the scrape, with the `counted` metrics first.
-    pub(super) fn finish(self, counted: impl Iterator<Item = FamilySection>) -> Scrape {
+    pub(super) fn finish(mut self, counted: Vec<FamilySection>) -> Scrape {
+        let sections = counted.iter().chain(&self.sections);
+        let mut withheld_count: usize = sections.filter_map(|it| it.withheld_count).sum();
+        if self.detail == MetricsDetail::WithoutNames {
+            let is_series = |line: &&str| !line.starts_with('#');
+            for family in self.other_families.drain(..) {
+                withheld_count += family.lines().filter(is_series).count();
+            }
+        }
+        self.put(ScrapedMetric::WithheldSeries, withheld_count);
         let (mut pieces, mut text) = (Vec::new(), String::new());
-        for section in counted.chain(self.sections) {
+        for section in counted.into_iter().chain(self.sections) {
             text.extend([section.lines, section.alias_lines]);
             if !section.blocks.is_empty() {
                 pieces.push(ScrapePiece::Text(std::mem::take(&mut text).into()));

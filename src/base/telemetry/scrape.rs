@@ -102,7 +102,7 @@ impl From<String> for Scrape {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::telemetry::{Metrics, ScrapedMetric};
+    use crate::telemetry::{Metrics, MetricsDetail, ScrapedMetric};
 
     #[test]
     fn shared_labels_give_the_same_page_and_its_size_is_known_beforehand() {
@@ -120,7 +120,7 @@ mod tests {
                     }
                 }
             });
-            metrics.scrape()
+            metrics.scrape(MetricsDetail::All)
         });
         assert_eq!(shared.render(), plain.render());
         assert_eq!(shared.size_bytes(), plain.render().len());

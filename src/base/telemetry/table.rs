@@ -8,7 +8,7 @@
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
 use super::metrics::{LatencyHistogram, MetricHandle, ScrapeCallbacks, TopicCounter, new_handle};
-use super::page::{FamilySection, MetricFamily};
+use super::page::{FamilySection, MetricFamily, MetricsDetail};
 use crate::common::ShardedCounter;
 
 macro_rules! family {
@@ -49,13 +49,13 @@ macro_rules! counted {
                 Self { scrape_callbacks, $($field: new_handle()),+ }
             }
 
-            pub(super) fn sections(&self) -> impl Iterator<Item = FamilySection> {
+            pub(super) fn sections(&self, detail: MetricsDetail) -> Vec<FamilySection> {
                 let handles = [$(&self.$field as &dyn MetricHandle),+];
                 Self::FAMILIES.iter().zip(handles).map(|(family, handle)| {
-                    let mut section = FamilySection::new(family);
+                    let mut section = FamilySection::new(family, detail);
                     handle.render_into(&mut section);
                     section
-                })
+                }).collect()
             }
         }
     };
@@ -232,6 +232,8 @@ counted! {
 }
 
 scraped! {
+    /// Series that this page leaves out, because they name a topic, group or user and the caller has no login.
+    gauge WithheldSeries: "ottla_metrics_withheld_series";
     /// Requests received.
     counter Requests["request", "version"]: "kafka_network_requestmetrics_requests_total";
     /// Error codes in responses, including NONE.

@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
 use super::nodes::error_response;
-use super::{ALIVE_PATH, Peer};
+use super::{ALIVE_PATH, METRICS_PATH, Peer};
 use ottla_base::common::Secret;
 use ottla_base::env::Env;
 use ottla_base::telemetry::RateLimit;
@@ -76,8 +76,12 @@ impl LoginGuard {
         if !request.method().is_safe() {
             return Some(AclOperation::Alter);
         }
-        let is_closed = self.login.guards_reads && request.uri().path() != ALIVE_PATH;
-        is_closed.then_some(AclOperation::Describe)
+        let path = request.uri().path();
+        let is_closed = self.login.guards_reads && path != ALIVE_PATH;
+        // A scraper with a wrong password must fail, and not quietly get fewer series.
+        let asks_for_names =
+            path == METRICS_PATH && BasicCredentials::of(request.headers()).is_some();
+        (is_closed || asks_for_names).then_some(AclOperation::Describe)
     }
 
     pub fn users(&self) -> &dyn HttpUsers {
@@ -114,6 +118,15 @@ impl LoginGuard {
     }
 }
 
+/// Marks a request whose user has the right that it needs.
+#[derive(Clone)]
+pub(super) struct LoggedIn;
+
+async fn admit(mut request: Request, next: Next) -> Response {
+    request.extensions_mut().insert(LoggedIn);
+    next.run(request).await
+}
+
 pub(super) async fn require_login(
     State(guard): State<Arc<LoginGuard>>,
     ConnectInfo(peer): ConnectInfo<Peer>,
@@ -127,10 +140,10 @@ pub(super) async fn require_login(
     let given =
         credentials.as_ref().map(|it| Secret::new(format!("{}:{}", it.name, it.password.expose())));
     if given.is_some() && given == guard.login.test_login {
-        return next.run(request).await;
+        return admit(request, next).await;
     }
     let reason = match guard.check(credentials, peer.address, Some(operation)).await {
-        Ok(_) => return next.run(request).await,
+        Ok(_) => return admit(request, next).await,
         Err(Refusal::NoRight) => {
             let reason = format!("this needs the right {operation} on the cluster");
             return error_response(StatusCode::FORBIDDEN, &reason);

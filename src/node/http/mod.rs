@@ -2,7 +2,7 @@
 //! `--test` the `test_routes`.
 //!
 //! This file has the server's lifecycle, and `health` the routes under `/health`. `connections` limits the number of open
-//! connections, and `renderer` renders one metrics page at a time, off the control runtime.
+//! connections, and `metrics` decides who gets which page. `renderer` renders one at a time, off the control runtime.
 //! `nodes` has the routes of a local cluster. `tls` encrypts a connection. Every request passes
 //! `guard`, which refuses web pages, and then `login`. Only `console/` has rules of its own.
 //! `registry/` is a second server.
@@ -15,6 +15,7 @@ mod console;
 mod guard;
 mod health;
 mod login;
+mod metrics;
 mod nodes;
 pub mod registry;
 mod renderer;
@@ -29,11 +30,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::State;
 use axum::extract::connect_info::Connected;
-use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::http::{HeaderMap, header};
 use axum::serve::IncomingStream;
 use tokio::sync::oneshot;
 
@@ -44,10 +42,10 @@ use guard::{BrowserGuard, refuse_remote_peers, refuse_web_pages};
 pub use health::{Health, HealthProbes, QuorumHealth};
 pub use login::{HttpLogin, HttpUsers, StoredCredentials};
 use login::{LoginGuard, require_login};
+pub use metrics::NameAccess;
 pub use nodes::{ActionFuture, ActionOutcome, NodeAction, NodeControl};
 use ottla_base::env::{Env, JoinHandle, Listener, Tasks};
-use ottla_base::telemetry::Scrape;
-use renderer::{MetricsRenderer, stream_page};
+use ottla_base::telemetry::{MetricsDetail, Scrape};
 use tls::HttpStream;
 
 /// Parallel tests each have a call that waits for the journal.
@@ -63,7 +61,7 @@ const RESTART_PATH: &str = "/health/restart";
 const METRICS_PATH: &str = "/metrics";
 
 /// Reads the metrics. It is called on the blocking pool.
-pub type MetricsSource = Arc<dyn Fn() -> Scrape + Send + Sync>;
+pub type MetricsSource = Arc<dyn Fn(MetricsDetail) -> Scrape + Send + Sync>;
 
 /// What the server answers with.
 pub struct HttpRoutes {
@@ -89,6 +87,7 @@ pub type TlsSource = Box<dyn Fn() -> Arc<rustls::ServerConfig> + Send + Sync>;
 pub struct HttpSecurity {
     pub tls: Option<TlsSource>,
     pub login: Option<HttpLogin>,
+    pub name_access: NameAccess,
     /// Where the port listens, and by which other names it may be asked if that is loopback.
     pub address: IpAddr,
     pub allowed_hosts: Vec<String>,
@@ -114,7 +113,8 @@ pub fn serve(
     security: HttpSecurity,
     console: Arc<Console>,
 ) -> HttpServer {
-    let HttpSecurity { tls, login, address, allowed_hosts, allows_remote_control } = security;
+    let HttpSecurity { tls, login, name_access, address, allowed_hosts, allows_remote_control } =
+        security;
     let connections = HttpConnections::for_clients(routes.connections_max());
     let connections = match routes.test_control {
         Some(_) => connections,
@@ -122,9 +122,8 @@ pub fn serve(
         None => HttpConnections::default(),
     };
     let HttpRoutes { metrics, probes, nodes, test_control, .. } = routes;
-    let renderer = Arc::new(MetricsRenderer::new(metrics, env.tasks.clone()));
     let mut router =
-        health::router(probes).route(METRICS_PATH, get(handle_metrics).with_state(renderer));
+        health::router(probes).merge(metrics::router(metrics, name_access, &env.tasks));
     let test_routes = test_control.map(|control| test_routes::router(control, &env.tasks));
     for routes in nodes.map(nodes::router).into_iter().chain(test_routes) {
         router = router.merge(match allows_remote_control {
@@ -180,15 +179,6 @@ impl HttpServer {
 
 fn text_of(headers: &HeaderMap, name: header::HeaderName) -> &str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
-}
-
-async fn handle_metrics(State(renderer): State<Arc<MetricsRenderer>>) -> Response {
-    match renderer.render().await {
-        Ok(page) => stream_page(page),
-        Err(error) => {
-            (StatusCode::INTERNAL_SERVER_ERROR, format!("metrics: {error}\n")).into_response()
-        }
-    }
 }
 
 /// Adapts [`Listener`] to axum.
@@ -279,9 +269,7 @@ mod tests {
 
     #[tokio::test]
     async fn metrics_are_in_prometheus_text_form() {
-        let metrics = Arc::new(|| Metrics::new().scrape());
-        let renderer = MetricsRenderer::new(metrics, Tasks::current());
-        let response = handle_metrics(State(Arc::new(renderer))).await;
+        let response = renderer::stream_page(Metrics::new().scrape(MetricsDetail::All).into());
         let content_type = response.headers()[header::CONTENT_TYPE].to_str().unwrap().to_owned();
         assert!(content_type.starts_with("text/plain; version=0.0.4"), "{content_type}");
         let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();

@@ -15,10 +15,11 @@ use tokio::task::JoinError;
 
 use super::MetricsSource;
 use ottla_base::env::Tasks;
-use ottla_base::telemetry::Scrape;
+use ottla_base::telemetry::{MetricsDetail, Scrape};
 
 pub struct MetricsRenderer {
     metrics: MetricsSource,
+    detail: MetricsDetail,
     tasks: Tasks,
     /// Held until rendering finishes, even if the scraper has disconnected.
     render_lock: Arc<Mutex<()>>,
@@ -27,8 +28,8 @@ pub struct MetricsRenderer {
 }
 
 impl MetricsRenderer {
-    pub fn new(metrics: MetricsSource, tasks: Tasks) -> Self {
-        Self { metrics, tasks, render_lock: Arc::default(), next_page: ArcSwap::default() }
+    pub fn new(metrics: MetricsSource, detail: MetricsDetail, tasks: Tasks) -> Self {
+        Self { metrics, detail, tasks, render_lock: Arc::default(), next_page: ArcSwap::default() }
     }
 
     /// Returns a page whose rendering started after this call.
@@ -42,10 +43,10 @@ impl MetricsRenderer {
             return Ok(scrape.clone());
         }
         self.next_page.store(Arc::default());
-        let metrics = self.metrics.clone();
+        let (metrics, detail) = (self.metrics.clone(), self.detail);
         let work = move || {
             let _guard = guard;
-            page.get_or_init(|| metrics().into()).clone()
+            page.get_or_init(|| metrics(detail).into()).clone()
         };
         self.tasks.spawn_blocking(work).await
     }
@@ -78,7 +79,8 @@ mod tests {
             pages += 1;
             page.put(ScrapedMetric::Leaders, pages);
         });
-        let renderer = MetricsRenderer::new(Arc::new(move || metrics.scrape()), Tasks::current());
+        let source = Arc::new(move |detail| metrics.scrape(detail));
+        let renderer = MetricsRenderer::new(source, MetricsDetail::All, Tasks::current());
         let start_scrape = |_| {
             let mut page = Box::pin(renderer.render());
             assert!(page.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());

@@ -159,7 +159,7 @@ impl HttpPort {
             quorum: Arc::new(move || Box::pin(probe_quorum(client()))),
         };
         let routes = http::HttpRoutes {
-            metrics: Arc::new(move || metrics.scrape()),
+            metrics: Arc::new(move |detail| metrics.scrape(detail)),
             probes,
             nodes: None,
             console: Arc::new(move || shown.get()?.console.as_ref()?.upgrade()),
@@ -180,6 +180,8 @@ impl HttpPort {
     ) -> Result<(http::HttpServer, SocketAddr), NodeError> {
         let (listener, address) = self.socket.listen(env).map_err(failure)?;
         let Self { certificates, tls, .. } = self;
+        let login = login(config, env, images);
+        let name_access = name_access(config, tls.clone(), login.as_ref());
         let tls = tls.map(|tls| -> http::TlsSource {
             Box::new(move || {
                 // The files are watched for as long as the server holds this closure.
@@ -190,7 +192,6 @@ impl HttpPort {
         let keys = &config.ottla;
         let allowed_hosts =
             keys.http_allowed_hosts.iter().chain([&keys.http_host]).cloned().collect();
-        let login = login(config, env, images);
         let form_bytes_max = crate::MemoryBudget::from_config(config, &env.files).http_body_bytes();
         let console = http::Console::new(config, env, &routes, login.clone(), form_bytes_max);
         if console.is_on() {
@@ -205,6 +206,7 @@ impl HttpPort {
         let security = http::HttpSecurity {
             tls,
             login,
+            name_access,
             address: address.ip(),
             allowed_hosts,
             allows_remote_control: keys.http_remote_control,
@@ -249,6 +251,25 @@ impl HttpSocket {
         tracing::warn!(default, %address, "the default HTTP port is in use, using a free one");
         Ok(free)
     }
+}
+
+/// A certificate is the only login that a cluster without passwords has on this port.
+fn name_access(
+    config: &BrokerConfig,
+    tls: Option<Arc<ListenerTls>>,
+    login: Option<&http::HttpLogin>,
+) -> http::NameAccess {
+    if !config.restricts_clients() {
+        return http::NameAccess::Everybody;
+    }
+    let users = login.map(|login| login.users.clone());
+    http::NameAccess::Users(Arc::new(move |host, chain| {
+        let Some(Ok(principal)) = tls.as_ref().map(|tls| tls.principal(Some(chain))) else {
+            return false;
+        };
+        let client = ClientIdentity { principal, host };
+        users.as_ref().is_none_or(|users| users.allows(&client, AclOperation::Describe))
+    }))
 }
 
 /// Returns `None` if anybody may use the port.

@@ -47,7 +47,7 @@ fn serve_nodes(
 ) -> (http::HttpServer, String) {
     let config = node_options(&[&[("ottla.http.port", "0")], settings].concat(), "t").config;
     let routes = http::HttpRoutes {
-        metrics: Arc::new(|| String::new().into()),
+        metrics: Arc::new(|detail| format!("{detail:?}").into()),
         probes: http::HealthProbes::default(),
         nodes: Some(nodes),
         console: Arc::new(|| None),
@@ -63,11 +63,14 @@ async fn status(
     route: &str,
     login: impl AsRef<[u8]>,
 ) -> u16 {
-    let login = match base64::engine::general_purpose::STANDARD.encode(login) {
+    status_with(stream, route, &format!("Host: localhost\r\n{}", authorization(login))).await
+}
+
+fn authorization(login: impl AsRef<[u8]>) -> String {
+    match base64::engine::general_purpose::STANDARD.encode(login) {
         none if none.is_empty() => none,
         encoded => format!("Authorization: Basic {encoded}\r\n"),
-    };
-    status_with(stream, route, &format!("Host: localhost\r\n{login}")).await
+    }
 }
 
 async fn status_with(
@@ -110,6 +113,31 @@ async fn changes_need_a_login_once_sasl_or_an_authorizer_is_on() {
         let (_server, address) = serve(&env, settings);
         let stream = env.net.connect(&address).await.unwrap();
         assert_eq!(status(stream, route, login).await, expected, "{route} {login} {settings:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_logins_or_an_authorizer_only_a_user_gets_the_names_in_the_metrics() {
+    let with_rights = [&SASL[..], &[AUTHORIZER]].concat();
+    #[rustfmt::skip]
+    let table: [(Settings<'_>, _, _); 7] = [
+        (&[],           "",         "All"),
+        (&SASL,         "",         "WithoutNames"),
+        (&[AUTHORIZER], "",         "WithoutNames"),
+        (&SASL,         "bob:b:2",  "All"),
+        (&SASL,         "bob:a1",   "invalid user name or password"),
+        (&with_rights,  "bob:b:2",  "this needs the right"),
+        (&with_rights,  "admin:a1", "All"),
+    ];
+    for (settings, login, expected) in table {
+        let env = simulated_env();
+        let (_server, address) = serve(&env, settings);
+        let mut stream = env.net.connect(&address).await.unwrap();
+        let request = format!("GET /metrics HTTP/1.0\r\n{}\r\n", authorization(login));
+        stream.write_all(request.as_bytes()).await.unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        assert!(response.contains(expected), "{login} {settings:?}: {response}");
     }
 }
 

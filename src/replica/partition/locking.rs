@@ -246,7 +246,7 @@ mod tests {
     async fn a_partition_that_hangs_holds_up_neither_the_metadata_nor_a_scrape() {
         let mut node = TestNode::with_topic(&[]);
         let partition = node.partition(0);
-        drop(node.metrics.scrape());
+        drop(node.metrics.render());
         let hang = lock(&partition.state);
         partition.disk().set_stalled(true);
         node.apply([partition_change(1, 0, -1, None), partition_change(1, 1, 1, None)]);

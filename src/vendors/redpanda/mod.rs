@@ -18,7 +18,7 @@ use std::path::Path;
 pub use ports::RedpandaPorts;
 
 use ottla_base::common::{Failure, decode_text};
-use ottla_config::{BrokerConfig, EndPoint, SecurityProtocol, StartupSources};
+use ottla_config::{BrokerConfig, EndPoint, SecurityProtocol, StartupSources, ThrowawayReason};
 use settings::Settings;
 
 pub struct RedpandaStart {
@@ -68,6 +68,10 @@ pub fn recognize(
 
     let options = options::Options::parse(&words)?;
     let mut properties = options.properties(sources)?;
+    let is_developer_mode = properties.take_switch("redpanda.developer_mode")? == Some(true);
+    if is_developer_mode || options.value("--mode") == Some("dev-container") {
+        sources.throwaway = Some(ThrowawayReason::RedpandaDevelopmentMode);
+    }
     let mut settings = Settings::default();
     settings.add_options(&options)?;
     settings.add_properties(&mut properties, sources)?;

@@ -2,6 +2,7 @@
 //! health checks and Testcontainers call, and the HTTP proxy's port, which they only wait for.
 
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +22,7 @@ use super::listeners::Listener;
 use crate::relay::{Address, OpenPort};
 use ottla_base::common::Failure;
 use ottla_base::env::{Env, Stream};
+use ottla_base::telemetry::MetricsDetail;
 use ottla_broker::Broker;
 use ottla_security::sasl::ScramMechanism;
 use ottla_security::tls::ListenerTls;
@@ -61,12 +63,6 @@ impl RedpandaPorts {
         // The admin API is open to all, and must be no way around logins that Ottla was told itself.
         let has_sasl = config.listeners.in_use().any(|it| it.1.uses_sasl());
         let creates_users = keys.sasl.is_none() && (self.has_logins || !has_sasl);
-        if has_sasl && creates_users && self.admin.iter().any(|it| !it.address.is_loopback()) {
-            tracing::warn!(
-                "as in Redpanda, whoever reaches the admin port can create users, even the super \
-                 users that do not exist yet; `--set redpanda.admin=[]` closes it"
-            );
-        }
         let admin =
             Arc::new(AdminApi { broker: broker.clone(), creates_users, turn: Mutex::new(()) });
         for (listeners, api) in [(&self.admin, Some(admin)), (&self.proxy, None)] {
@@ -74,8 +70,8 @@ impl RedpandaPorts {
                 let tls = tls.as_ref().map(|keys| ListenerTls::load(name, keys, env)).transpose();
                 let tls = tls.map_err(|error| Failure::usage(error).at(address))?;
                 let port = Arc::new(HttpPort { env: env.clone(), tls, admin: api.clone() });
-                ports.push(OpenPort::new(address.listen(env)?, env, move |it| {
-                    port.clone().serve(it)
+                ports.push(OpenPort::new(address.listen(env)?, env, move |stream, peer| {
+                    port.clone().serve(stream, peer)
                 }));
             }
         }
@@ -101,9 +97,9 @@ struct HttpPort {
 }
 
 impl HttpPort {
-    async fn serve(self: Arc<Self>, stream: Stream) {
+    async fn serve(self: Arc<Self>, stream: Stream, peer: SocketAddr) {
         let admin = self.admin.clone();
-        let service = service_fn(move |request| respond(admin.clone(), request));
+        let service = service_fn(move |request| respond(admin.clone(), request, peer));
         let exchange = async {
             let stream: Box<dyn ByteStream> = match &self.tls {
                 Some(tls) => {
@@ -122,9 +118,10 @@ impl HttpPort {
 async fn respond(
     admin: Option<Arc<AdminApi>>,
     request: Request<Incoming>,
+    peer: SocketAddr,
 ) -> Result<Response<String>, Infallible> {
     Ok(match admin {
-        Some(admin) => admin.respond(request).await,
+        Some(admin) => admin.respond(request, peer).await,
         None => error(StatusCode::NOT_IMPLEMENTED, "Ottla has no HTTP proxy; use a Kafka client"),
     })
 }
@@ -137,8 +134,11 @@ struct AdminApi {
 }
 
 impl AdminApi {
-    async fn respond(&self, request: Request<Incoming>) -> Response<String> {
-        let is_closed = self.broker.config.load().ottla.http_login_required;
+    async fn respond(&self, request: Request<Incoming>, peer: SocketAddr) -> Response<String> {
+        let config = self.broker.config.load_full();
+        let is_closed = config.ottla.http_login_required;
+        // Whoever may create users may create a super user that has no password yet.
+        let is_trusted = peer.ip().to_canonical().is_loopback() || config.throwaway().is_some();
         let method = if request.method() == "HEAD" { "GET" } else { request.method().as_str() };
         match (method, request.uri().path()) {
             ("GET", "/v1/status/ready") => answer(&json!({ "status": "ready" })),
@@ -155,7 +155,13 @@ impl AdminApi {
             }
             ("GET", "/metrics" | "/public_metrics") => {
                 let (_turn, metrics) = (self.turn.lock().await, self.broker.metrics.clone());
-                let page = self.broker.env.tasks.spawn_blocking(move || metrics.render()).await;
+                // Nobody can log in on this port.
+                let detail = match config.restricts_clients() {
+                    true => MetricsDetail::WithoutNames,
+                    false => MetricsDetail::All,
+                };
+                let render = move || metrics.scrape(detail).render();
+                let page = self.broker.env.tasks.spawn_blocking(render).await;
                 with_type(page.unwrap_or_default(), "text/plain; version=0.0.4")
             }
             ("POST", "/v1/security/users") if request.headers().contains_key(ORIGIN) => {
@@ -164,6 +170,10 @@ impl AdminApi {
             ("POST", "/v1/security/users") if !self.creates_users => {
                 error(StatusCode::FORBIDDEN, "this broker's users are created with kafka-configs")
             }
+            ("POST", "/v1/security/users") if !is_trusted => error(
+                StatusCode::FORBIDDEN,
+                "users are created only over loopback, unless the broker has `--mode dev-container`",
+            ),
             ("POST", "/v1/security/users") => match self.create_user(request.into_body()).await {
                 Ok(()) => answer(&json!({})),
                 Err(reason) => error(StatusCode::BAD_REQUEST, &reason),

@@ -59,7 +59,7 @@ const OUTGOING_PREFIXES: &str = "redpanda.cloud_storage_ redpanda.iceberg_ audit
 /// The beginnings of the properties whose loss no client could notice. Redpanda too ignores the last
 /// one, which Testcontainers for Go writes outside its section.
 const QUIET_PREFIXES: &str = "rpk. pandaproxy. pandaproxy_client. schema_registry_client. \
-    config_file redpanda.developer_mode redpanda.empty_seed_starts_cluster auto_create_topics_enabled";
+    config_file redpanda.empty_seed_starts_cluster auto_create_topics_enabled";
 
 #[derive(Default)]
 pub(super) struct Settings {

@@ -16,9 +16,11 @@ use ottla_base::telemetry::merge_node_pages;
 pub fn new(nodes: &Arc<LocalNodes>) -> HttpRoutes {
     let (measured, probed, counted) = (nodes.clone(), nodes.clone(), nodes.clone());
     let (asked, shown) = (nodes.clone(), nodes.clone());
-    let render = move || merge_node_pages(measured.metrics().map(|(id, it)| (id, it.render())));
+    let render = move |detail| {
+        merge_node_pages(measured.metrics().map(|(id, it)| (id, it.scrape(detail).render())))
+    };
     HttpRoutes {
-        metrics: Arc::new(move || render().into()),
+        metrics: Arc::new(move |detail| render(detail).into()),
         probes: HealthProbes {
             health: Arc::new(move || health(&probed)),
             under_replicated: Arc::new(move || counted.under_replicated_count()),
