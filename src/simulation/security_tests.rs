@@ -314,6 +314,21 @@ fn describe_cluster_acl(permission: Permission) -> CreateAclsRequest {
 }
 
 #[tokio::test(start_paused = true)]
+async fn deleting_a_credential_closes_the_connections_of_its_user_alone() {
+    let cluster = TestCluster::start(SECURED).await;
+    let [alice, admin] = ["alice", "node"].map(|user| cluster.client(SECURED, user, "secret"));
+    let request = DescribeUserScramCredentialsRequest::default();
+    alice.call(2, &request, 0).await.unwrap();
+    let deletion =
+        ScramCredentialDeletion::default().with_name(wire_str("alice")).with_mechanism(1);
+    let removal = AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion]);
+    admin.call(2, &removal, 0).await.unwrap();
+    cluster.clock.sleep(Duration::from_millis(100)).await;
+    assert!(alice.call(2, &request, 0).await.is_err());
+    admin.call(2, &request, 0).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn rights_and_users_are_withdrawn_while_a_broker_applies_nothing() {
     const BUSY: [i32; 2] = [2, CLIENT];
     let mut cluster = TestCluster::start(SECURED).await;

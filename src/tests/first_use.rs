@@ -77,3 +77,17 @@ fn output_that_does_not_fit_on_the_disk_is_a_failure() {
     assert_eq!(output.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&output.stderr).contains("cannot write to stdout"));
 }
+
+#[test]
+fn the_console_producer_fails_if_the_broker_has_rejected_a_line() {
+    let broker = ottla::EmbeddedBroker::builder().set("log.cleanup.policy", "compact");
+    let broker = broker.topic("keyed", 1).start().unwrap();
+    let lines = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&lines, "no key\n").unwrap();
+    let line =
+        format!("tools console-producer --topic keyed --bootstrap-server {}", broker.address());
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+    let output = command.args(line.split(' ')).stdin(lines.reopen().unwrap()).output().unwrap();
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("1 record(s) could not be sent"));
+}

@@ -1,7 +1,7 @@
 //! The real binary as the services of a compose file that was written for ZooKeeper.
 
 use std::cell::RefCell;
-use std::io::Write;
+use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
@@ -115,9 +115,16 @@ fn a_broker_that_has_run_alone_stays_so() {
         let mut broker = spawn_broker("a", "1", connect, dir.path());
         (broker.ready_line()["cluster_id"].clone(), broker.terminate())
     };
-    // The resolver turns this name down without asking anybody.
-    let (cluster_id, log) = run("no..name:2181");
-    assert!(log.contains("does not resolve") && log.contains("KAFKA_ZOOKEEPER_CONNECT"), "{log}");
+    let real = TcpListener::bind("127.0.0.1:0").unwrap();
+    let real_address = real.local_addr().unwrap().to_string();
+    let answering = std::thread::spawn(move || {
+        let (mut stream, _) = real.accept().unwrap();
+        stream.read_exact(&mut [0; 4]).unwrap();
+        stream.write_all(b"Zookeeper version: 3.8.4\n").unwrap();
+    });
+    let (cluster_id, log) = run(&real_address);
+    answering.join().unwrap();
+    assert!(log.contains("runs alone") && log.contains("KAFKA_ZOOKEEPER_CONNECT"), "{log}");
     let _service = start_service("zookeeper", &address, dir.path());
     let (later_id, log) = run(&address);
     assert!(later_id == cluster_id && log.contains("has a cluster of its own"), "{log}");

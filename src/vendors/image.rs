@@ -174,3 +174,26 @@ pub fn check_volumes(config: &BrokerConfig, files: &Files) -> Result<(), Failure
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_passes_the_health_check_for_two_minutes_while_its_name_is_unknown() {
+        // The simulated network knows every name, so this one cannot be parsed.
+        for (address, expected) in [("kafka-1:9093", [false; 3]), ("", [false, true, false])] {
+            let env = Env::simulated(0);
+            env.files.create_dir_all("/tmp".as_ref()).unwrap();
+            let is_healthy_after = async |seconds| {
+                env.clock.sleep(Duration::from_secs(seconds)).await;
+                is_awaiting_name(&env.files)
+            };
+            let checks = async {
+                [is_healthy_after(2).await, is_healthy_after(2).await, is_healthy_after(120).await]
+            };
+            let (seen, ()) = tokio::join!(checks, vouch_for_unnamed_node(&env, address));
+            assert_eq!(seen, expected, "{address}");
+        }
+    }
+}

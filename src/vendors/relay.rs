@@ -182,7 +182,7 @@ async fn the_relay_passes_over_a_dead_target_and_then_a_frozen_one() {
     let listen = |port| Address::new("127.0.0.1", port).unwrap().listen(&env).unwrap();
     let targets = [1, 2, 3].map(|port| format!("127.0.0.1:{port}")).to_vec();
     let _frozen = listen(2);
-    let _serving = OpenPort::new(listen(3), &env, |mut it| async move { it.write_u8(7).await });
+    let _serving = OpenPort::new(listen(3), &env, |mut it, _| async move { it.write_u8(7).await });
     let _relay = OpenPort::relay(listen(4), &env, targets);
     for expected in [None, Some(7)] {
         let mut client = env.net.connect("127.0.0.1:4").await.unwrap();

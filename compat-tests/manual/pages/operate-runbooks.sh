@@ -41,10 +41,10 @@ rm -r nodes/3
 start_node 3
 until curl -fs localhost:9663/health; do sleep 0.2; done
 
-# `clicks` fills the disk of node 4.
+# `clicks` fills the disk of node 4, so its last records fail.
 tool topics --create --topic views --replica-assignment 4
 tool topics --create --topic clicks --replica-assignment 4
-printf '%0100000d\n' {1..78} | tool console-producer --topic clicks --producer-property acks=1 --producer-property retries=0
+printf '%0100000d\n' {1..78} | tool console-producer --topic clicks --producer-property acks=1 --producer-property retries=0 || true
 until grep -q 'log directory is full' nodes/4.log; do sleep 0.2; done
 
 # The metadata log of node 2 is corrupt.

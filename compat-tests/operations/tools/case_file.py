@@ -28,6 +28,7 @@ class Case:
     stdout: str | None = None
     stderr: str | None = None
     warning: str = ""
+    our_code: int | None = None
     until: bool = False
     lines: str = ""
     masks: list[Mask] = field(default_factory=list)

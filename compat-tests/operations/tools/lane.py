@@ -78,7 +78,9 @@ class Lane:
         """The case as it holds in this lane, if the lane takes part."""
         if case.ours_only and not self.binary:
             return None
-        return replace(case, stderr=case.warning) if case.warning and self.binary else case
+        if not self.binary:
+            return case
+        return replace(case, stderr=case.warning or case.stderr, code=case.code if case.our_code is None else case.our_code)
 
     def play(self, case: Case) -> Outcome:
         for name, content in case.files.items():

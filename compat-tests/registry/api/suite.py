@@ -155,13 +155,13 @@ def test_a_topic_with_retention_and_more_partitions_is_used_and_keeps_its_schema
         expect([producer.flush(PATIENCE_SECONDS), broker.register(2), broker.register(3)], [0, 2, 42205])
 
 
-def test_ids_outlive_the_topic_and_a_setting_refuses_its_deletion():
+def test_ids_outlive_the_topic_whose_deletion_takes_a_setting():
     for brokers in 1, 3:
         arguments = ["--registry", f"--brokers={brokers}", f"--data-dir={WORK}/deleted{brokers}"]
-        with Broker(*arguments) as broker:
+        with Broker(*arguments, "--set=ottla.registry.delete.topic.enable=true") as broker:
             expect([broker.register(1), broker.call("POST", "/subjects/:.east:s/versions", fixed(1))["id"]], [1, 1])
             broker.tool("topics", "--delete", "--topic", "_schemas")
-        with Broker(*arguments, "--topic=other", "--set=ottla.registry.delete.topic.enable=false") as broker:
+        with Broker(*arguments, "--topic=other") as broker:
             expect([broker.register(2), broker.call("POST", "/subjects/:.east:s/versions", fixed(2))["id"]], [2, 2])
             admin = AdminClient({"bootstrap.servers": broker.ready["bootstrap"]})
             results = admin.delete_topics(["_schemas", "other"])

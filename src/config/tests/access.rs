@@ -1,7 +1,7 @@
 //! Tests of the rule that whatever narrows who gets in is honoured, or refused by its name.
 
 use super::container_image::Pairs;
-use super::security::{LISTENERS, secured, values};
+use super::security::{LISTENERS, MUTUAL, secured, values};
 use super::startup::{environment, file};
 use crate::startup::java_options::VARIABLES;
 use crate::*;
@@ -60,8 +60,9 @@ fn an_option_of_the_jvm_stops_only_the_nodes_on_which_it_would_keep_somebody_out
         ("-Dcom.sun.net.ssl.checkRevocation=false",                    ""),
         ("-Dcom.sun.security.enableCRLDP=true",                        PEERS),
         ("-Docsp.enable=TRUE",                                         PEERS),
-        ("-Djavax.net.ssl.trustStore=/missing",                        PEERS),
-        ("-Djavax.net.ssl.trustStore=NONE",                            PEERS),
+        // A listener that asks for certificates has a store of its own.
+        ("-Djavax.net.ssl.trustStore=/missing",                        "provider"),
+        ("-Djavax.net.ssl.trustStore=NONE",                            "provider"),
         ("-Djavax.net.ssl.trustStoreProvider=BCFIPS",                  PEERS),
         ("-Djavax.net.ssl.keyStore=/missing",                          ""),
         ("-Djdk.certpath.disabledAlgorithms=MD5,SHA256withRSA",        PEERS),
@@ -220,14 +221,15 @@ fn a_demand_that_misses_its_listener_is_refused_or_named() {
     secured(&format!("listener.name.new.oauthbearer.{handler}={validator}"));
     let change = with_new_listener(&[("listener.name.NEW.ssl.client.auth", "required")]);
     assert!(secured("").check_dynamic(DynamicScope::Broker, &change).is_err());
-    secured("listener.name.SSL.ssl.client.auth=required;ssl.client.auth=required");
+    secured(&format!("listener.name.SSL.ssl.client.auth=required;{MUTUAL}"));
 }
 
 #[test]
 fn a_blank_or_a_byte_order_mark_in_a_variables_name_drops_no_demand() {
     for name in ["KAFKA_SSL_CLIENT_AUTH ", "\u{feff}KAFKA_CFG_SSL_CLIENT_AUTH"] {
+        let settings = format!("{LISTENERS};ssl.truststore.location=/ca.pem");
         let config =
-            start(LISTENERS, &[(name, " required"), ("KAFKA_LOG_DIRS ", "/a")], &[]).unwrap();
+            start(&settings, &[(name, " required"), ("KAFKA_LOG_DIRS ", "/a")], &[]).unwrap();
         assert_eq!(config.listener_ssl("SSL").client_auth, ClientAuth::Required, "{name:?}");
         assert_eq!(config.log.directories(), ["data"]);
     }
@@ -354,7 +356,6 @@ fn a_listener_that_checks_certificates_keeps_a_trust_store() {
     let (stored, none) =
         (values(&[("listener.name.ssl.ssl.truststore.location", "/t")]), values(&[]));
     for (settings, may_delete) in [
-        ("ssl.client.auth=required", false),
         ("inter.broker.listener.name=SSL", false),
         ("ssl.client.auth=required;ssl.truststore.location=/static", true),
         ("", true),

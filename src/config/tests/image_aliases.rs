@@ -181,6 +181,7 @@ fn a_listeners_name_may_have_a_hyphen_in_a_variable() {
             ("KAFKA_LISTENERS", &*listeners),
             ("KAFKA_LISTENER_SECURITY_PROTOCOL_MAP", &map),
             (variable, "required"),
+            ("KAFKA_SSL_TRUSTSTORE_LOCATION", "/ca.pem"),
         ];
         assert_eq!(start(&variables, &[]).listener_ssl(listener).client_auth, ClientAuth::Required);
     }

@@ -8,6 +8,8 @@ pub(super) const LISTENERS: &str = "listeners=PLAINTEXT://h:1,SSL://h:2,APP://h:
     listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,APP:SASL_PLAINTEXT,\
     SASL_SSL:SASL_SSL,NEW:SASL_SSL;sasl.enabled.mechanisms=PLAIN,OAUTHBEARER";
 
+pub(super) const MUTUAL: &str = "ssl.client.auth=required;ssl.truststore.location=/ca.pem";
+
 pub(super) fn secured(settings: &str) -> BrokerConfig {
     load(&file(&format!("{LISTENERS};{settings}"))).unwrap().0
 }
@@ -52,10 +54,10 @@ fn a_login_module_counts_only_with_both_prefixes() {
 
 #[test]
 fn only_an_ssl_listener_inherits_the_demand_for_a_certificate() {
-    let config = secured("ssl.client.auth=required");
+    let config = secured(MUTUAL);
     let demands = ["SSL", "SASL_SSL", HTTP_LISTENER].map(|it| config.listener_ssl(it).client_auth);
     assert_eq!(demands, [ClientAuth::Required, ClientAuth::None, ClientAuth::None]);
-    let config = secured("listener.name.sasl_ssl.ssl.client.auth=requested");
+    let config = secured(&format!("{MUTUAL};listener.name.sasl_ssl.ssl.client.auth=requested"));
     assert_eq!(config.listener_ssl("SASL_SSL").client_auth, ClientAuth::Requested);
 }
 
@@ -151,7 +153,7 @@ fn values_that_kafka_stored_to_no_effect_do_not_weaken_a_listener() {
         ("listener.security.protocol.map", map),
         ("super.users", "User:eve"),
     ]);
-    let (config, _) = secured("ssl.client.auth=required").with_dynamic(&ConfigMap::new(), &stored);
+    let (config, _) = secured(MUTUAL).with_dynamic(&ConfigMap::new(), &stored);
     let keys = config.listener_ssl("SSL");
     assert_eq!(
         (keys.client_auth, &*keys.keystore_location.unwrap()),

@@ -97,7 +97,7 @@ fn bitnami_variables_apply_unless_the_plain_form_is_set() {
 
 #[test]
 fn listeners_derive_from_the_advertised_variable_unless_configured() {
-    let advertised = [("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://[::1]:7, CONTROLLER://c:8")];
+    let advertised = [("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://[fd00::1]:7, CONTROLLER://c:8")];
     let table = [
         (file(""), "PLAINTEXT://0.0.0.0:7,CONTROLLER://0.0.0.0:8"),
         (file("listeners=PLAINTEXT://h:1"), "PLAINTEXT://h:1"),
