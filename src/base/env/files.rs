@@ -315,6 +315,15 @@ impl Files {
         Ok(since_epoch.ok().and_then(|since_epoch| i64::try_from(since_epoch.as_millis()).ok()))
     }
 
+    /// Sets what [`Self::modified_ms`] returns.
+    pub fn set_modified_ms(&self, path: &Path, time_ms: i64) -> io::Result<()> {
+        if let Self::Sim(sim) = self {
+            return sim.set_modified(path, time_ms);
+        }
+        let time = std::time::UNIX_EPOCH + crate::common::millis(time_ms);
+        fs::File::options().write(true).open(os::native(path))?.set_modified(time)
+    }
+
     /// The free space available to files under `dir`.
     pub fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
         match self {

@@ -276,11 +276,22 @@ impl CleanedSegment {
             "the write buffer is empty"
         );
         self.segment.seal_indexes(&self.files)?;
+        self.keep_arrival_time()?;
         let file = &self.segment.file;
         let mut plan = file.new_flush_plan();
         plan.segments.push(file.clone());
         plan.files.extend(file.index_file_names());
         plan.run(&self.files)
+    }
+
+    /// Retention may count from a file's time, so each pass would otherwise start it anew.
+    fn keep_arrival_time(&self) -> Result<(), DiskError> {
+        // A repair may replace a file that is gone.
+        let time_of =
+            |it: &Arc<SealedSegment>| self.files.modified_ms(&it.file.path(FileKind::Log)).ok()?;
+        let Some(time_ms) = self.sources.iter().filter_map(time_of).max() else { return Ok(()) };
+        let path = self.segment.file.path(FileKind::Log);
+        self.files.set_modified_ms(&path, time_ms).context("set the time of", &path)
     }
 
     /// Makes the renames of a swap durable. This must precede any further rename or removal.

@@ -1,4 +1,4 @@
-//! Swaps that meet two separate faults. The sweep has those that meet one.
+//! What a swap keeps, also when it meets two separate faults. The sweep has those that meet one.
 
 use super::tests::{limits, new_log, plain_batch, retained_records, run_pass_with};
 use super::*;
@@ -32,4 +32,18 @@ fn a_full_disk_that_also_fails_the_rollback_of_a_swap_loses_no_record() {
         assert_eq!(retained_records(&disk.reopen(None).1), expected, "{first} {distance}");
     }
     assert!(half_swaps > 0);
+}
+
+#[test]
+fn a_cleaned_segment_is_as_old_as_the_newest_one_that_it_replaces() {
+    let (disk, _dir, mut log) = new_log();
+    for (offset, arrival_ms) in [(0, NOW - 20), (1, NOW - 10)] {
+        append(&mut log, &plain_batch(&[("k", Some("v"))])).unwrap();
+        log.roll(NOW).unwrap();
+        let path = disk.path.join(format!("orders-0/{offset:020}.log"));
+        disk.files.set_modified_ms(&path, arrival_ms).unwrap();
+    }
+    log.flush().unwrap();
+    run_pass_with(&mut log, None, &limits(NOW)).unwrap();
+    assert_eq!(log.segment_arrival_ms(0).unwrap(), Some(NOW - 10));
 }

@@ -4,6 +4,9 @@
 //! and the entry count (i32). Each 46-byte entry has the producer id (i64), epoch (i16), last
 //! sequence (i32), last offset (i64), offset delta (i32), timestamp (i64), coordinator epoch (i32)
 //! and the first offset of the open transaction (i64, -1 if none).
+//!
+//! Kafka has one entry for each producer. Here there is one for each batch that the producer may retry,
+//! oldest first. Kafka and earlier releases read that too, because their last entry for an id counts.
 
 use bytes::{Buf, BufMut};
 
@@ -14,7 +17,6 @@ const VERSION: i16 = 1;
 const PREFIX_BYTES: usize = 2 + 4;
 const ENTRY_BYTES: usize = 46;
 
-/// Encodes a snapshot. As in Kafka, it stores only the last batch of each producer.
 pub(crate) fn encode<'a>(
     producers: impl Iterator<Item = (ProducerId, &'a ProducerEntry)>,
 ) -> Vec<u8> {
@@ -24,20 +26,20 @@ pub(crate) fn encode<'a>(
     out.put_i16(VERSION);
     out.resize(entries_start, 0);
     for (id, producer) in producers {
-        let last = producer.batches().last().copied();
-        let last = last.unwrap_or(BatchMetadata {
-            last_sequence: -1,
-            last_offset: NO_OFFSET,
-            ..BatchMetadata::default()
-        });
-        out.put_i64(id.0);
-        out.put_i16(producer.epoch.0);
-        out.put_i32(last.last_sequence);
-        out.put_i64(last.last_offset);
-        out.put_i32(last.offset_delta);
-        out.put_i64(producer.last_timestamp);
-        out.put_i32(producer.coordinator_epoch);
-        out.put_i64(producer.txn_first_offset.unwrap_or(NO_OFFSET));
+        let none =
+            BatchMetadata { last_sequence: -1, last_offset: NO_OFFSET, ..Default::default() };
+        let (last, earlier) = producer.batches().split_last().unwrap_or((&none, &[]));
+        let last = BatchMetadata { timestamp: producer.last_timestamp, ..*last };
+        for batch in earlier.iter().chain([&last]) {
+            out.put_i64(id.0);
+            out.put_i16(producer.epoch.0);
+            out.put_i32(batch.last_sequence);
+            out.put_i64(batch.last_offset);
+            out.put_i32(batch.offset_delta);
+            out.put_i64(batch.timestamp);
+            out.put_i32(producer.coordinator_epoch);
+            out.put_i64(producer.txn_first_offset.unwrap_or(NO_OFFSET));
+        }
     }
     let count = (out.len() - entries_start) / ENTRY_BYTES;
     out[PREFIX_BYTES..entries_start].copy_from_slice(&(count as i32).to_be_bytes());
@@ -48,7 +50,24 @@ pub(crate) fn encode<'a>(
 
 /// Decodes a snapshot. Returns `None` if the version, CRC or size is wrong; the caller then falls
 /// back to an older snapshot.
-pub fn decode(mut bytes: &[u8]) -> Option<Vec<(ProducerId, ProducerEntry)>> {
+pub(crate) fn decode(bytes: &[u8]) -> Option<Vec<(ProducerId, ProducerEntry)>> {
+    let mut producers: Vec<(ProducerId, ProducerEntry)> = Vec::new();
+    for (id, entry) in decode_entries(bytes)? {
+        match producers.last_mut().filter(|(last_id, _)| *last_id == id) {
+            Some((_, producer)) => {
+                entry.batches().iter().for_each(|batch| producer.add_batch(*batch));
+                producer.last_timestamp = entry.last_timestamp;
+            }
+            None => producers.push((id, entry)),
+        }
+    }
+    Some(producers)
+}
+
+/// Like [`decode`], with each entry by itself.
+pub fn decode_entries(
+    mut bytes: &[u8],
+) -> Option<impl Iterator<Item = (ProducerId, ProducerEntry)>> {
     if bytes.len() < PREFIX_BYTES + 4 || bytes.get_i16() != VERSION {
         return None;
     }
@@ -59,7 +78,7 @@ pub fn decode(mut bytes: &[u8]) -> Option<Vec<(ProducerId, ProducerEntry)>> {
     if bytes.len() != count.checked_mul(ENTRY_BYTES)? {
         return None;
     }
-    Some((0..count).map(|_| decode_entry(&mut bytes)).collect())
+    Some((0..count).map(move |_| decode_entry(&mut bytes)))
 }
 
 fn decode_entry(bytes: &mut &[u8]) -> (ProducerId, ProducerEntry) {

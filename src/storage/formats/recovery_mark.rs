@@ -21,7 +21,6 @@ pub(crate) struct RecoveryMark {
     pub offset_index: IndexMark,
     pub time_index: IndexMark,
     pub aborted_txns: Vec<AbortedTxn>,
-    /// Unlike a snapshot, these have every batch that a producer may retry.
     pub producers: Vec<(ProducerId, ProducerEntry)>,
 }
 

@@ -1,11 +1,11 @@
 //! Readers that iterate over the batches of a data file: headers only, or whole batches with CRCs.
 
 use std::io;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 
 use super::bad_blocks::BLOCK_BYTES;
 use super::segment_files::SegmentFiles;
@@ -211,6 +211,15 @@ pub(crate) struct ValidBatch<'a> {
     pub bytes: &'a [u8],
 }
 
+/// What [`RecoveryReader::skip_corruption`] has passed over.
+pub(crate) struct SkippedBytes {
+    pub size_bytes: u32,
+    /// The offset of the intact batch that follows.
+    pub next_offset: Offset,
+    /// Present if the bytes are one batch. Any of its fields but the length may be wrong.
+    pub header: Option<BatchHeader>,
+}
+
 /// Reads complete batches with valid CRCs from the start of a segment. Anything else ends the
 /// iteration without an error.
 pub(crate) struct RecoveryReader {
@@ -266,11 +275,6 @@ impl RecoveryReader {
         self
     }
 
-    /// The size of the valid batches read so far, to which recovery finally truncates the file.
-    pub(crate) fn valid_bytes(&self) -> u64 {
-        self.position
-    }
-
     /// The file has zeros in its place then.
     pub(crate) fn has_met_bad_block(&self) -> bool {
         self.has_met_bad_block
@@ -286,8 +290,7 @@ impl RecoveryReader {
     /// [`DiskError`] if a file operation fails.
     pub(crate) fn next(&mut self) -> Result<Option<ValidBatch<'_>>, DiskError> {
         let position = self.position;
-        let Some(head) = self.peek(HEADER_BYTES)? else { return Ok(None) };
-        let Ok(header) = BatchHeader::parse(head) else { return Ok(None) };
+        let Some(header) = self.peek_header()? else { return Ok(None) };
         let limit = self.base_offset + i64::from(i32::MAX);
         // Compaction leaves gaps only in the part of the log that was durable.
         let must_be_contiguous = self.contiguous_from.is_some_and(|from| header.base_offset > from);
@@ -308,6 +311,86 @@ impl RecoveryReader {
         let from = (position - self.buffer_position) as usize;
         let bytes = &self.buffer[from..from + header.size_bytes()];
         Ok(Some(ValidBatch { header, bytes }))
+    }
+
+    /// Call this where [`Self::next`] has found no batch. Moves on to the next intact one and returns what
+    /// lay between, or else stays. Only a batch up to `offset_max` is searched for.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub(crate) fn skip_corruption(
+        &mut self,
+        offset_max: Offset,
+    ) -> Result<Option<SkippedBytes>, DiskError> {
+        let (start, first_offset) = (self.position, self.next_offset);
+        let header = self.peek_header()?;
+        if let Some(bad) = header {
+            // Both fields give the number of offsets, and one may be the bad one.
+            let counts = [i64::from(bad.last_offset_delta) + 1, bad.records_count.into()];
+            let offset_max = offset_max.max(first_offset.saturating_add(counts[0].min(counts[1])));
+            if self.resume_at(start + bad.size_bytes() as u64, first_offset + 1..=offset_max)? {
+                return Ok(Some(self.skipped_from(start, header)));
+            }
+        }
+        for position in start + 1..self.size_bytes {
+            if self.resume_at(position, first_offset + 1..=offset_max)? && self.is_continued()? {
+                return Ok(Some(self.skipped_from(start, None)));
+            }
+        }
+        self.seek(start);
+        self.next_offset = first_offset;
+        Ok(None)
+    }
+
+    fn skipped_from(&self, start: u64, header: Option<BatchHeader>) -> SkippedBytes {
+        SkippedBytes {
+            size_bytes: (self.position - start) as u32,
+            next_offset: self.next_offset,
+            header,
+        }
+    }
+
+    /// Returns whether an intact batch with one of the `offsets` is at `position`, and so comes next.
+    fn resume_at(
+        &mut self,
+        position: u64,
+        offsets: RangeInclusive<Offset>,
+    ) -> Result<bool, DiskError> {
+        self.seek(position);
+        let base_offset = self.peek(size_of::<Offset>())?.map(|mut bytes| bytes.get_i64());
+        let Some(base_offset) = base_offset.filter(|it| offsets.contains(it)) else {
+            return Ok(false);
+        };
+        self.next_offset = base_offset;
+        let is_intact = self.next()?.is_some();
+        self.seek(position);
+        self.next_offset = base_offset;
+        Ok(is_intact)
+    }
+
+    /// Whether the file or a later batch goes on from the next one. A record's value may be a batch too,
+    /// but then the rest of that record follows.
+    fn is_continued(&mut self) -> Result<bool, DiskError> {
+        let position = self.position;
+        let Some(header) = self.peek_header()? else { return Ok(false) };
+        self.seek(position + header.size_bytes() as u64);
+        let is_last = self.position == self.size_bytes;
+        let is_continued =
+            self.peek_header()?.is_some_and(|it| it.base_offset >= header.next_offset());
+        self.seek(position);
+        Ok(is_last || is_continued)
+    }
+
+    fn peek_header(&mut self) -> Result<Option<BatchHeader>, DiskError> {
+        Ok(self.peek(HEADER_BYTES)?.and_then(|bytes| BatchHeader::parse(bytes).ok()))
+    }
+
+    fn seek(&mut self, position: u64) {
+        self.position = position.min(self.size_bytes);
+        if self.position < self.buffer_position {
+            self.buffer.clear();
+            self.buffer_position = self.position;
+        }
     }
 
     fn fill(&mut self, size_bytes: u64) -> Result<(), DiskError> {

@@ -253,6 +253,12 @@ impl ActiveSegment {
         self.size_bytes += size_bytes;
     }
 
+    /// Counts bytes that are no intact batches. The next batch gets an index entry, by which reads pass them.
+    pub(crate) fn skip_bad_bytes(&mut self, size_bytes: u32) {
+        self.size_bytes += size_bytes;
+        self.unindexed_bytes = u32::MAX;
+    }
+
     /// Adds the largest timestamp so far to the time index, unless it is already there.
     fn index_max_timestamp(&mut self) {
         let MaxTimestamp { timestamp, offset } = self.max_timestamp;

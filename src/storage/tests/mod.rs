@@ -2,6 +2,7 @@
 
 mod checkpoints;
 mod corruption;
+mod flushed;
 mod history;
 mod log;
 mod log_dir;

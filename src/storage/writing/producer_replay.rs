@@ -60,8 +60,8 @@ pub(super) fn rebuild_producers(
     Ok(())
 }
 
-/// Restores each producer's recent batches from the log, since a snapshot stores only the last one.
-/// A client may still retry any of them if the responses were lost in the restart.
+/// Restores from the log what a snapshot lacks: the leader epochs of each producer's recent batches
+/// and, if Kafka or an earlier release has written it, all but the last of them.
 fn restore_recent_batches(log: &mut Log, snapshot_offset: Offset) -> Result<(), DiskError> {
     if log.producers.by_id.is_empty() {
         return Ok(());

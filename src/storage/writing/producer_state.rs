@@ -495,8 +495,10 @@ impl ProducerTable {
             if replayed.epoch == producer.epoch
                 && replayed.batches().last() == producer.batches().last()
             {
-                producer.batches = replayed.batches;
-                producer.batch_count = replayed.batch_count;
+                if replayed.batch_count > producer.batch_count {
+                    producer.batches = replayed.batches;
+                    producer.batch_count = replayed.batch_count;
+                }
                 producer.leader_epoch = replayed.leader_epoch;
                 producer.inherited.clone_from(&replayed.inherited);
             }

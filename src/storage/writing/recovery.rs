@@ -2,7 +2,8 @@
 //!
 //! The log is truncated at the first batch that is incomplete or has a wrong CRC. Indexes, producer
 //! state and leader epochs are rebuilt from the batches before it, which keep their offsets.
-//! What follows is set aside, since a flipped bit looks like a torn write.
+//! What follows is set aside, since a flipped bit looks like a torn write. But no write is torn below
+//! the recovery point, so a corrupt batch there stays in the log, as it would after a clean shutdown.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,6 +26,9 @@ use ottla_base::common::Offset;
 use ottla_base::env::File;
 use ottla_base::reached;
 use ottla_protocol::batch::parse_txn_marker;
+
+/// The size of a batch with a transaction's marker.
+const MARKER_BYTES: usize = 78;
 
 /// The bytes that follow the last valid batch of a recovered segment.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -115,16 +119,47 @@ impl LogLoader {
     /// Scans what follows the known part of the active segment, and truncates it to its valid batches.
     fn recover_active(&self, log: &mut Log) -> Result<SegmentTail, DiskError> {
         let file = log.active.file.clone();
-        let interval_bytes = self.index_interval_bytes();
         // No CRC covers a batch's offset, but without compaction any gap gives a wrong one away.
         // A mirror may get gaps at any time, from a source that was compacted in the past.
         let contiguous_from = match self.is_never_compacted() {
             true => Some(self.start_offset),
             false => self.contiguous_from().filter(|_| log.copy_id().is_none()),
         };
-        let uncleaned_from = self.uncleaned_from().filter(|_| log.copy_id().is_none());
         let mut batches = RecoveryReader::new(&self.dir, &file, log.end_offset, contiguous_from)?
             .starting_at(log.active.size_bytes);
+        self.index_batches(log, &mut batches)?;
+        while self.keep_flushed_corruption(log, &mut batches)? {
+            self.index_batches(log, &mut batches)?;
+        }
+        let valid_bytes = u64::from(log.active.size_bytes).min(batches.file_bytes());
+        if valid_bytes == batches.file_bytes() {
+            log.release_preallocation();
+            return Ok(SegmentTail::Empty);
+        }
+        log.findings.has_cut_torn_write |= batches.has_met_bad_block();
+        let path = file.path(FileKind::Log);
+        if self.dir.has_snapshots {
+            file.unshare()?;
+        }
+        let handle = file.open_log()?;
+        let tail = if foreign_records::is_intact(&handle, valid_bytes).context("read", &path)? {
+            foreign_records::copy_tail_to_stray(&self.dir, &path, valid_bytes)?;
+            log.findings.has_cut_torn_write = true;
+            distrust_last_gap(log);
+            SegmentTail::Stray
+        } else {
+            SegmentTail::Torn(self.set_torn_tail_aside(log, &handle, valid_bytes)?)
+        };
+        handle.set_len(valid_bytes).context("truncate", &path)?;
+        // Without this sync, a second crash could resurrect the truncated bytes after new appends.
+        handle.sync_data().context("sync", &path)?;
+        Ok(tail)
+    }
+
+    /// Makes the valid batches that come next a part of the log.
+    fn index_batches(&self, log: &mut Log, batches: &mut RecoveryReader) -> Result<(), DiskError> {
+        let interval_bytes = self.index_interval_bytes();
+        let uncleaned_from = self.uncleaned_from().filter(|_| log.copy_id().is_none());
         while let Some(ValidBatch { header, bytes }) = batches.next()? {
             log.active.index_batch(
                 &BatchBounds::from(&header),
@@ -152,29 +187,36 @@ impl LogLoader {
                 distrust_last_gap(log);
             }
         }
-        let valid_bytes = batches.valid_bytes();
-        if valid_bytes == batches.file_bytes() {
-            log.release_preallocation();
-            return Ok(SegmentTail::Empty);
-        }
-        log.findings.has_cut_torn_write |= batches.has_met_bad_block();
-        let path = file.path(FileKind::Log);
-        if self.dir.has_snapshots {
-            file.unshare()?;
-        }
-        let handle = file.open_log()?;
-        let tail = if foreign_records::is_intact(&handle, valid_bytes).context("read", &path)? {
-            foreign_records::copy_tail_to_stray(&self.dir, &path, valid_bytes)?;
-            log.findings.has_cut_torn_write = true;
-            distrust_last_gap(log);
-            SegmentTail::Stray
-        } else {
-            SegmentTail::Torn(self.set_torn_tail_aside(log, &handle, valid_bytes)?)
+        Ok(())
+    }
+
+    /// Makes bad bytes a part of the log if they had been flushed and an intact batch follows. Returns
+    /// whether it did. Another replica or the bucket then supplies them, and readers get an error.
+    fn keep_flushed_corruption(
+        &self,
+        log: &mut Log,
+        batches: &mut RecoveryReader,
+    ) -> Result<bool, DiskError> {
+        let (offset, byte) = (log.end_offset, log.active.size_bytes);
+        let Some(recovery_point) = self.recovery_point.filter(|it| offset < *it) else {
+            return Ok(false);
         };
-        handle.set_len(valid_bytes).context("truncate", &path)?;
-        // Without this sync, a second crash could resurrect the truncated bytes after new appends.
-        handle.sync_data().context("sync", &path)?;
-        Ok(tail)
+        let Some(skipped) = batches.skip_corruption(recovery_point)? else { return Ok(false) };
+        // Without its marker, a transaction would get the outcome of its producer's next one.
+        let may_have_marker = skipped.header.is_none_or(|it| it.size_bytes() == MARKER_BYTES);
+        if may_have_marker && log.producers.with_open_txns().next().is_some() {
+            return Ok(false);
+        }
+        reached!("recovery past a corrupt batch");
+        let reason =
+            format!("at byte {byte}, the offsets {offset} to {} are bad", skipped.next_offset - 1);
+        let file = &log.active.file;
+        file.report_corruption(&DiskError::corrupt(&file.path(FileKind::Log), reason));
+        log.active.skip_bad_bytes(skipped.size_bytes);
+        log.end_offset = skipped.next_offset;
+        log.verified_from = skipped.next_offset;
+        log.set_damaged_from(Some(log.damaged_from().map_or(offset, |known| known.min(offset))));
+        Ok(true)
     }
 
     fn seal_recovered(&self, log: &mut Log, next_base_offset: Offset) -> Result<(), DiskError> {

@@ -104,19 +104,24 @@ impl Log {
     /// [`DiskError`] if a file operation fails.
     pub fn segment_largest_timestamp(&self, base_offset: Offset) -> Result<Option<i64>, DiskError> {
         let is_active = self.active.base_offset() == base_offset;
-        let (file, timestamp) = if is_active {
-            (&self.active.file, self.active.max_timestamp.timestamp)
+        let timestamp = if is_active {
+            self.active.max_timestamp.timestamp
         } else {
             let index = self.sealed.binary_search_by_key(&base_offset, |s| s.base_offset());
             let Some(segment) = index.ok().and_then(|index| self.sealed.get(index)) else {
                 return Ok(None);
             };
-            (&segment.file, segment.max_timestamp()?.timestamp)
+            segment.max_timestamp()?.timestamp
         };
-        if timestamp >= 0 {
-            return Ok(Some(timestamp));
-        }
-        let path = file.path(FileKind::Log);
+        if timestamp >= 0 { Ok(Some(timestamp)) } else { self.segment_arrival_ms(base_offset) }
+    }
+
+    /// When the last record was written to the segment at `base_offset`, which must exist.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub fn segment_arrival_ms(&self, base_offset: Offset) -> Result<Option<i64>, DiskError> {
+        let path = self.location.segment_path(base_offset, FileKind::Log);
         self.dir.files.modified_ms(&path).context("stat", &path)
     }
 
