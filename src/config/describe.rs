@@ -52,6 +52,18 @@ pub struct ConfigEntry {
     pub doc: Option<&'static str>,
 }
 
+impl ConfigEntry {
+    /// Shows `value` for the key `name`, as a default that depends on the cluster.
+    pub fn show_default(entries: &mut [Self], name: &str, value: impl ToString) {
+        let Some(entry) = entries.iter_mut().find(|it| it.name == name) else { return };
+        let (value, source) = (Some(value.to_string()), ConfigSource::Default);
+        entry.synonyms =
+            vec![ConfigSynonym { name: name.to_owned(), value: value.clone(), source }];
+        entry.value = value;
+        entry.source = source;
+    }
+}
+
 /// Keys that are synonyms of each other, in descending order of precedence.
 const SYNONYM_CHAINS: &[&[&str]] = &[
     &["log.retention.ms", "log.retention.minutes", "log.retention.hours"],

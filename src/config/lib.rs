@@ -75,6 +75,7 @@ pub use keys::share_settings::{ShareOffsetReset, ShareSettings};
 pub use keys::streams_settings::StreamsSettings;
 pub use keys::subscription::SubscriptionConfig;
 pub use keys::tiering::{BucketMode, BucketUse};
+pub use keys::topic::RetentionStart;
 pub use keys::topic::{self, TopicConfig, is_throttled_replica};
 pub use keys::value::{
     ClientAuth, CompressionType, EtagStyle, MigrationPolicy, RestoredAccess, S3Checksum,

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::arrivals::{Arrivals, Timeline};
 use ottla_base::common::{CompactSort, Offset, lock};
 use ottla_broker::Broker;
+use ottla_config::RetentionStart;
 use ottla_coordinator::group::GroupOverview;
 use ottla_metadata::TXN_TOPIC;
 use ottla_protocol::batch::BatchHeader;
@@ -296,11 +297,16 @@ impl<'a> LogReader<'a> {
         Some(backlog)
     }
 
-    /// The largest timestamp in the segment of `offset`, and the size of the log after it.
+    /// From when retention counts in the segment of `offset`, and the size of the log after it.
     fn survey_segment(&self, offset: Offset) -> Option<(Option<i64>, i64)> {
         let position = self.segments.partition_point(|it| it.next_base_offset <= offset);
         let (segment, later) = self.segments[position..].split_first()?;
-        let newest_ms = self.partition.with_log(|log| newest_ms(log, segment)).ok()?;
+        let counts_arrival = self.partition.config().retention_start == RetentionStart::Arrival;
+        let start_ms = self.partition.with_log(|log| {
+            let arrival_ms =
+                counts_arrival.then(|| log.segment_arrival_ms(segment.base_offset).ok()?);
+            newest_ms(log, segment).max(arrival_ms.flatten())
+        });
         // A segment goes when the later ones alone reach the limit, so the active one must fill up first.
         let unfilled = if segment.is_active {
             i64::from(self.partition.config().segment_size_bytes()) - segment.size_bytes as i64
@@ -308,7 +314,7 @@ impl<'a> LogReader<'a> {
             0
         };
         let later_bytes: u64 = later.iter().map(|it| it.size_bytes).sum();
-        Some((newest_ms, later_bytes as i64 - unfilled.max(0)))
+        Some((start_ms.ok()?, later_bytes as i64 - unfilled.max(0)))
     }
 }
 

@@ -64,6 +64,12 @@ impl Coordinators {
             Arc::new(move |effect| effect.emit(&metrics)),
             headroom.clone(),
         ));
+        if !current.is_explicit("offsets.retention.minutes") {
+            let topics = replicas.topics.clone();
+            let retention =
+                move |name: &str| Some(topics.by_name(name)?.config().record_lifetime_ms());
+            groups.keep_offsets_with_records(Box::new(retention));
+        }
         let markers = LocalMarkerWriter {
             env: env.clone(),
             config: config.clone(),

@@ -215,8 +215,9 @@ impl<'a> ManifestChange<'a> {
         invariant!(entry.end_offset > old_end, "a chunk has no new record");
         self.manifest.note_outcomes(&entry, &chunk.aborted_txns, stable_offset);
         entry.size_bytes = chunk.batches.len() as u64;
+        entry.uploaded_ms = self.env.clock.wall_ms();
         entry.newest_ms =
-            if entry.max_timestamp < 0 { self.env.clock.wall_ms() } else { entry.max_timestamp };
+            if entry.max_timestamp < 0 { entry.uploaded_ms } else { entry.max_timestamp };
         let key = self.folder.key(&entry.name(ObjectKind::Chunk));
         self.put(&key, chunk.into_parts(&key).await).await?;
         if self.manifest.chunks.len() >= CHUNKS_PER_PAGE {
@@ -244,6 +245,7 @@ impl<'a> ManifestChange<'a> {
             page.size_bytes += chunk.size_bytes;
             page.max_timestamp = page.max_timestamp.max(chunk.max_timestamp);
             page.newest_ms = page.newest_ms.max(chunk.newest_ms);
+            page.uploaded_ms = page.uploaded_ms.max(chunk.uploaded_ms);
         }
         let key = self.folder.key(&page.name(ObjectKind::Page));
         self.put(&key, vec![encode(&content, crc_of_key(&key))]).await?;

@@ -9,6 +9,7 @@ use crate::past::{Past, PastNames};
 use crate::store::{Precondition, Store};
 use crate::sweep::version_of;
 use ottla_base::common::{Offset, lock};
+use ottla_config::RetentionStart;
 
 pub(crate) const MANIFEST_NAME: &str = "manifest";
 /// No more memory is taken on a manifest's word alone.
@@ -26,13 +27,18 @@ pub struct PartitionFolder {
 pub struct Expiry {
     pub excess_bytes: u64,
     pub before_ms: i64,
+    pub start: RetentionStart,
 }
 
 impl Expiry {
     /// Returns the first of `entries` that stays.
     fn consume(&mut self, entries: &[Entry]) -> Option<Entry> {
         for entry in entries {
-            if entry.size_bytes > self.excess_bytes && entry.newest_ms >= self.before_ms {
+            let start_ms = match self.start {
+                RetentionStart::Timestamp => entry.newest_ms,
+                RetentionStart::Arrival => entry.newest_ms.max(entry.uploaded_ms),
+            };
+            if entry.size_bytes > self.excess_bytes && start_ms >= self.before_ms {
                 return Some(*entry);
             }
             self.excess_bytes = self.excess_bytes.saturating_sub(entry.size_bytes);

@@ -207,6 +207,9 @@ pub struct Entry {
     /// The object has later batches of this size, which an earlier state leaves out.
     #[prost(uint64, tag = "8")]
     pub surplus_bytes: u64,
+    /// The time of the upload, which stands for the records' arrival. It is 0 before format 16.
+    #[prost(int64, tag = "9")]
+    pub(crate) uploaded_ms: i64,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -131,7 +131,8 @@ async fn retention_by_size_or_time_may_end_at_any_chunk_of_any_page() {
         let mut change = it.begin(0).await.unwrap();
         let bytes = change.manifest().size_bytes() / 10 * start as u64;
         for (excess_bytes, before_ms) in [(bytes, 0), (0, start)] {
-            let expiry = Expiry { excess_bytes, before_ms };
+            let expiry =
+                Expiry { excess_bytes, before_ms, start: ottla_config::RetentionStart::Timestamp };
             assert_eq!(it.folder.expired_until(change.manifest(), expiry).await, Ok(start));
         }
         change.raise_start(start).await.unwrap();

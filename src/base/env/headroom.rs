@@ -66,6 +66,12 @@ impl Headroom {
         })))
     }
 
+    /// Whether long-lived state has taken three quarters of its limit. Whatever can be spared should go
+    /// then, before anything is refused.
+    pub fn is_tight(&self) -> bool {
+        self.0.as_ref().is_some_and(|meter| meter.sample().state_bytes > meter.limit_bytes / 4 * 3)
+    }
+
     /// Whether long-lived state exceeds its limit.
     pub fn is_exhausted(&self) -> bool {
         self.0.as_ref().is_some_and(|meter| !meter.fits(0, meter.limit_bytes))

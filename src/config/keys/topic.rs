@@ -14,6 +14,14 @@ use crate::error::ConfigError;
 use crate::stored::IgnoredSetting;
 use ottla_base::common::BrokerId;
 
+/// From when a record's age counts for `retention.ms`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RetentionStart {
+    Timestamp,
+    /// Its arrival, unless its timestamp is later. This applies while nobody has set a retention.
+    Arrival,
+}
+
 /// Declares [`TopicConfig`]. A row names its broker default in one of two ways:
 ///
 /// - `same "k"` also declares the broker key `k`, with the same type, bounds, default and doc.
@@ -38,6 +46,10 @@ macro_rules! topic_keys {
             /// Whether the node has `ottla.remote.url`.
             pub has_remote_store: bool,
             pub bucket_use: BucketUse,
+            pub retention_start: RetentionStart,
+            /// Nobody has set `min.insync.replicas`, so it counts only for some partitions. The
+            /// metadata tells that.
+            pub has_default_min_isr: bool,
             /// Only Kafka 3 has this key.
             pub message_timestamp_difference_max_ms: i64,
         }
@@ -76,6 +88,8 @@ macro_rules! topic_keys {
                     dialect: KeyDialect::of(raw),
                     has_remote_store: raw.raw_value(URL_KEY).is_some(),
                     bucket_use: BucketUse::TieringOnly,
+                    retention_start: RetentionStart::Arrival,
+                    has_default_min_isr: false,
                     message_timestamp_difference_max_ms: i64::MAX,
                 })
             }
@@ -109,6 +123,9 @@ macro_rules! topic_keys {
                         self.$field = read_typed(&self.dialect.adapt(&KEY), &SingleValue(text))?;
                     })+
                     _ => self.set_removed_key(name, text)?,
+                }
+                if name == "retention.ms" {
+                    self.retention_start = RetentionStart::Timestamp;
                 }
                 self.ignored_settings.retain(|ignored| ignored.name != name);
                 Ok(())
@@ -208,6 +225,7 @@ topic_keys! {
     min_compaction_lag_ms: i64 = "0", AtLeast(0);
         key "min.compaction.lag.ms", same "log.cleaner.min.compaction.lag.ms";
     /// Minimum number of in-sync replicas, including the leader, for a write with `acks=all`.
+    /// If nobody sets it, it is 2 with three replicas.
     min_insync_replicas: i32 = "1", AtLeast(1);
         key "min.insync.replicas", same "min.insync.replicas";
     /// Whether disk space is preallocated for the active segment.
@@ -233,7 +251,8 @@ topic_keys! {
     /// Partition size above which old segments are deleted, or -1 for no limit.
     retention_bytes: i64 = "-1", Any;
         key "retention.bytes", same "log.retention.bytes";
-    /// Age of its newest record at which a segment is deleted, or -1 for never.
+    /// Age of its newest record at which a segment is deleted, or -1 for never. If nobody sets it,
+    /// a record's age counts from its arrival if that is later than its timestamp.
     retention_ms: i64 = "604800000", AtLeast(-1);
         key "retention.ms", broker "log.retention.ms" by LogKeys::topic_retention_ms;
     /// Maximum size of a segment.
@@ -333,6 +352,13 @@ impl TopicConfig {
     pub fn resolve(broker_default: &Self, overrides: &ConfigMap) -> Result<Self, ConfigError> {
         broker_default
             .with_overrides(overrides.iter().map(|(name, value)| (name.as_str(), value.as_str())))
+    }
+
+    /// How long a record stays, unless the log's size or a later record displaces it.
+    pub fn record_lifetime_ms(&self) -> i64 {
+        let expires =
+            self.cleanup_policy.delete && self.retention_ms >= 0 && !self.retains_all_records();
+        if expires { self.retention_ms } else { i64::MAX }
     }
 
     /// The size at which a segment rolls.

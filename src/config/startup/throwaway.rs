@@ -64,4 +64,19 @@ impl BrokerConfig {
     pub fn throwaway(&self) -> Option<ThrowawayReason> {
         self.layers.statics.throwaway
     }
+
+    /// Returns `None` if the cluster's default applies. A throwaway broker keeps Kafka's.
+    pub fn own_replication_factor(&self) -> Option<i32> {
+        let is_fixed = self.is_fixed("default.replication.factor");
+        is_fixed.then_some(self.topics.default_replication_factor)
+    }
+
+    /// Like [`Self::own_replication_factor`], for `min.insync.replicas`.
+    pub fn own_min_isr(&self) -> Option<i32> {
+        self.is_fixed("min.insync.replicas").then_some(self.topic_defaults.min_insync_replicas)
+    }
+
+    fn is_fixed(&self, name: &str) -> bool {
+        self.is_explicit(name) || self.throwaway().is_some()
+    }
 }

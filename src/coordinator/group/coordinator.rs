@@ -4,6 +4,7 @@
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use indexmap::IndexSet;
@@ -17,10 +18,10 @@ use super::delete::DeleteGroup;
 use super::describe::DescribeClassicGroup;
 use super::error::{GroupClientError, GroupError, RetriableGroupError};
 use super::history::RebalanceHistory;
-use super::machine::{GroupEffect, GroupInputs};
+use super::machine::{GroupEffect, GroupInputs, RecordRetention};
 use super::membership::{JOIN_EPOCH, Sender};
 use super::metrics::GroupCounts;
-use super::offsets::DeleteTopicOffsets;
+use super::offsets::{BeginExpiry, DeleteTopicOffsets};
 use super::share::{ResumeShareSyncs, ShareSyncs};
 use super::state::GroupMachine;
 use super::types::{
@@ -33,9 +34,13 @@ use crate::shards::{JournalProvider, ShardMap, Shards};
 use ottla_base::common::{BrokerId, TopicName};
 use ottla_base::env::{Env, Headroom};
 use ottla_base::machine::{Journal, NotReadyError, RequestHandler, Runtime, SubmitError};
+use ottla_base::telemetry::RateLimit;
 use ottla_config::{GroupKeys, IgnoredSetting, ignored_group_settings};
 use ottla_metadata::{ConfigResourceType, GROUP_TOPIC, Image, MetadataDelta, MetadataSubscriber};
 use ottla_security::{AclOperation, Authorizer, ClientIdentity, Resource};
+
+/// How often a shortage of memory starts the scan for expired offsets.
+const EARLY_EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Receives each [`GroupEffect`] after the decision that produced it is committed.
 pub type GroupEffectHandler = Arc<dyn Fn(GroupEffect) + Send + Sync>;
@@ -53,6 +58,7 @@ struct GroupCoordinatorInner {
     on_effect: GroupEffectHandler,
     shards: Shards<GroupMachine>,
     headroom: Headroom,
+    early_expiries: RateLimit,
     authorizer: OnceLock<Arc<dyn Authorizer>>,
     share_syncs: ShareSyncs,
     history: RebalanceHistory,
@@ -69,7 +75,8 @@ impl GroupCoordinator {
         on_effect: GroupEffectHandler,
         headroom: Headroom,
     ) -> Self {
-        let inputs = Arc::new(ArcSwap::from_pointee(GroupInputs::new(config.clone())));
+        let inputs =
+            Arc::new(ArcSwap::from_pointee(GroupInputs::new(config.clone(), headroom.clone())));
         let shards = Shards::new(GROUP_TOPIC, broker_id, journals);
         let authorizer = OnceLock::new();
         let inner = GroupCoordinatorInner {
@@ -79,6 +86,7 @@ impl GroupCoordinator {
             on_effect,
             shards,
             headroom,
+            early_expiries: RateLimit::once_per(EARLY_EXPIRY_INTERVAL),
             share_syncs: ShareSyncs::default(),
             history: RebalanceHistory::default(),
             authorizer,
@@ -90,6 +98,11 @@ impl GroupCoordinator {
     /// the first call has an effect.
     pub fn restrict_regexes(&self, authorizer: Arc<dyn Authorizer>) {
         self.inner.authorizer.get_or_init(|| authorizer);
+    }
+
+    /// Has offsets last as long as their topics' records. Only the first call has an effect.
+    pub fn keep_offsets_with_records(&self, retention: RecordRetention) {
+        self.inner.inputs.load().record_retention.get_or_init(|| retention);
     }
 
     pub(super) fn env(&self) -> &Env {
@@ -177,6 +190,13 @@ impl GroupCoordinator {
         group_id: &str,
         adds_state: impl FnOnce(&GroupMachine) -> bool,
     ) -> Result<(), GroupError> {
+        if !self.inner.headroom.is_tight() {
+            return Ok(());
+        }
+        // The offsets that are only kept for their records go before they can cause a refusal.
+        if self.inner.early_expiries.try_acquire(self.env().clock.now().0).is_some() {
+            self.shards().values().for_each(|shard| drop(shard.submit(BeginExpiry)));
+        }
         if !self.inner.headroom.is_exhausted() {
             return Ok(());
         }

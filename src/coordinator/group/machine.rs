@@ -1,8 +1,8 @@
 //! The [`Machine`] implementation for one partition of `__consumer_offsets`, with its inputs, soft
 //! state and effects.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 
@@ -14,7 +14,7 @@ use super::record::GroupRecord;
 use super::state::{GroupMachine, StoredGroup};
 use super::timers::{GroupTimer, GroupTimers, TimerFired};
 use super::types::GroupId;
-use ottla_base::env::Instant;
+use ottla_base::env::{Headroom, Instant};
 use ottla_base::machine::{Context, Decision, Machine, Position, ReplayEntry};
 use ottla_config::{GroupKeys, GroupType};
 use ottla_metadata::Image;
@@ -23,20 +23,25 @@ use ottla_security::ClientIdentity;
 /// The maximum number of expired timers handled in one round; the next round follows immediately.
 const EXPIRED_TIMERS_MAX: usize = 256;
 
+/// How long a topic keeps its records, in milliseconds, if it exists.
+pub type RecordRetention = Box<dyn Fn(&str) -> Option<i64> + Send + Sync>;
+
 /// The inputs of a decision other than the machine's own state. They are updated concurrently.
-#[derive(Debug)]
 pub struct GroupInputs {
     pub config: Arc<ArcSwap<GroupKeys>>,
     pub image: ArcSwap<Image>,
     /// The end offset of the latest image that created a topic or changed the ACLs.
     pub regex_refresh_offset: AtomicI64,
+    /// Present if nobody has set `offsets.retention.minutes`.
+    pub record_retention: OnceLock<RecordRetention>,
+    pub headroom: Headroom,
 }
 
 impl GroupInputs {
-    pub fn new(config: Arc<ArcSwap<GroupKeys>>) -> Self {
+    pub fn new(config: Arc<ArcSwap<GroupKeys>>, headroom: Headroom) -> Self {
         let image = ArcSwap::default();
         let regex_refresh_offset = AtomicI64::new(0);
-        Self { config, image, regex_refresh_offset }
+        Self { config, image, regex_refresh_offset, record_retention: OnceLock::new(), headroom }
     }
 }
 

@@ -124,14 +124,14 @@ impl LogPolicy {
             may_delete: config.cleanup_policy.delete,
             has_store: config.has_remote_store,
             retention: Retention::total(config),
-            local_retention: Retention {
-                bytes: config.effective_local_retention_bytes(),
-                ms: config.effective_local_retention_ms(),
-            },
-            copy_lag: Retention {
-                bytes: config.effective_copy_lag_bytes(),
-                ms: config.effective_copy_lag_ms(),
-            },
+            local_retention: Retention::by_timestamps(
+                config.effective_local_retention_bytes(),
+                config.effective_local_retention_ms(),
+            ),
+            copy_lag: Retention::by_timestamps(
+                config.effective_copy_lag_bytes(),
+                config.effective_copy_lag_ms(),
+            ),
         }
     }
 

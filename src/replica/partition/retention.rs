@@ -2,7 +2,7 @@
 
 use super::Partition;
 use ottla_base::common::Offset;
-use ottla_config::TopicConfig;
+use ottla_config::{RetentionStart, TopicConfig};
 use ottla_remote::Cleanup;
 use ottla_storage::{DeletedSegments, DiskError, Log, StorageError};
 
@@ -11,14 +11,21 @@ use ottla_storage::{DeletedSegments, DiskError, Log, StorageError};
 pub struct Retention {
     pub bytes: i64,
     pub ms: i64,
+    pub start: RetentionStart,
 }
 
 impl Retention {
-    pub const UNLIMITED: Self = Self { bytes: -1, ms: -1 };
+    pub const UNLIMITED: Self = Self::by_timestamps(-1, -1);
+
+    pub const fn by_timestamps(bytes: i64, ms: i64) -> Self {
+        Self { bytes, ms, start: RetentionStart::Timestamp }
+    }
 
     pub fn total(config: &TopicConfig) -> Self {
         let Cleanup { retention_bytes, retention_ms, .. } = Cleanup::of(config);
-        Self { bytes: retention_bytes, ms: retention_ms }
+        let start =
+            if retention_ms < 0 { RetentionStart::Timestamp } else { config.retention_start };
+        Self { bytes: retention_bytes, ms: retention_ms, start }
     }
 
     /// Where the oldest local segments below `limit` end that exceed first the size and then the time.
@@ -49,7 +56,13 @@ impl Retention {
             let incomplete = log.segments_with_missing_end();
             for segment in candidates.filter(|it| !incomplete.contains(&it.base_offset)) {
                 let newest = log.segment_largest_timestamp(segment.base_offset)?;
-                if newest.is_none_or(|newest_ms| now_ms.saturating_sub(newest_ms) <= self.ms) {
+                let is_recent = |time_ms: i64| now_ms.saturating_sub(time_ms) <= self.ms;
+                if newest.is_none_or(is_recent) {
+                    break;
+                }
+                if self.start == RetentionStart::Arrival
+                    && log.segment_arrival_ms(segment.base_offset)?.is_some_and(is_recent)
+                {
                     break;
                 }
                 until = Some(segment.next_base_offset);

@@ -200,6 +200,7 @@ impl Job<'_> {
         let pending_bytes = storage.with_log(log, move |log, _| log.bytes_from(bucket_end)).await?;
         let size_bytes = manifest.size_bytes().saturating_add(pending_bytes);
         let expiry = Expiry {
+            start: retention.start,
             excess_bytes: u64::try_from(retention.bytes)
                 .map_or(0, |it| size_bytes.saturating_sub(it)),
             before_ms: if retention.ms < 0 {

@@ -30,7 +30,7 @@ config_keys! {
     offsets_retention_check_interval_ms: i64 = "600000", AtLeast(1);
         key "offsets.retention.check.interval.ms", dynamic ReadOnly;
     /// How long offsets are retained after their group becomes empty or unsubscribes from the
-    /// topic.
+    /// topic. If it is not set, they last as long as the topic's records, from a week to a year.
     offsets_retention_minutes: i32 = "10080", AtLeast(1);
         key "offsets.retention.minutes", dynamic ReadOnly;
     /// Partition count of `__consumer_offsets`. Do not change it once the topic exists.

@@ -261,6 +261,12 @@ impl BrokerConfig {
             layers,
         };
         config.topic_defaults.bucket_use = config.remote.bucket_use()?;
+        if ["ms", "minutes", "hours"]
+            .iter()
+            .any(|unit| config.is_explicit(&format!("log.retention.{unit}")))
+        {
+            config.topic_defaults.retention_start = super::topic::RetentionStart::Timestamp;
+        }
         rules::check(&config)?;
         security_rules::check(&config)?;
         access::check(&config)?;

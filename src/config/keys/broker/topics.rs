@@ -9,7 +9,8 @@ config_keys! {
     /// Default partition count of new topics.
     num_partitions: i32 = "1", AtLeast(1);
         key "num.partitions", dynamic ReadOnly;
-    /// Default replication factor of new topics.
+    /// Default replication factor of new topics. If no node sets it, a topic grows to three replicas
+    /// as brokers join.
     default_replication_factor: i32 = "1", Any;
         key "default.replication.factor", dynamic ReadOnly;
     /// Whether a Metadata request may create a missing topic.

@@ -1,7 +1,10 @@
 //! The periodic scan that deletes offsets older than `offsets.retention.minutes`.
+//!
+//! While nobody has set that, an offset lasts as long as its topic keeps records, unless memory is short.
+//! A group that lost it would skip those records without an error.
 
 use crate::group::classic::{ClassicGroup, ClassicGroups};
-use crate::group::decider::{DeletionProgress, GroupDecider};
+use crate::group::decider::{DeletionProgress, GroupDecider, GroupRequest};
 use crate::group::machine::GroupEffect;
 use crate::group::record::GroupRecord;
 use crate::group::state::{CommittedOffset, GroupMetadata, OffsetKey, StoredGroup};
@@ -13,6 +16,18 @@ use ottla_metadata::STREAMS_FEATURE;
 
 /// The maximum number of groups that the expiry scan visits in one decision.
 const EXPIRY_GROUPS_MAX: usize = 1_000;
+const YEAR_MS: i64 = 365 * 86_400_000;
+
+/// Begins the next scan now.
+pub struct BeginExpiry;
+
+impl GroupRequest for BeginExpiry {
+    type Response = ();
+
+    fn handle(self, decider: &mut GroupDecider<'_>, _: &mut ClassicGroups) {
+        decider.timers.arm(GroupTimer::OffsetExpiry, decider.cx.now);
+    }
+}
 
 impl GroupDecider<'_> {
     /// Schedules the next scan for expired offsets.
@@ -95,8 +110,13 @@ impl GroupDecider<'_> {
                 }
                 _ => metadata.map(|metadata| retention_start_in_empty_group(metadata, committed)),
             };
-            let is_expired =
-                start_ms.is_some_and(|start| time_ms >= self.expiry_ms(committed, start));
+            let is_expired = start_ms.is_some_and(|start| {
+                // A retention time sent by the client (OffsetCommit v2 to v4) overrides the broker's.
+                match committed.expire_timestamp_ms {
+                    Some(expiry_ms) => time_ms >= expiry_ms,
+                    None => self.has_outlived_retention(key, time_ms.saturating_sub(start)),
+                }
+            });
             if is_expired && !self.state.is_pending(key) {
                 records.push(GroupRecord::offset_tombstone(key.clone()));
             } else {
@@ -116,11 +136,13 @@ impl GroupDecider<'_> {
         progress.unwrap_or(DeletionProgress::Done)
     }
 
-    /// A retention time sent by the client (OffsetCommit v2 to v4) overrides the broker's.
-    fn expiry_ms(&self, committed: &CommittedOffset, start_ms: i64) -> i64 {
-        let retention_ms = i64::from(self.config.offsets_retention_minutes) * 60_000;
-        let expires_ms = start_ms.saturating_add(retention_ms);
-        committed.expire_timestamp_ms.unwrap_or(expires_ms)
+    fn has_outlived_retention(&self, key: &OffsetKey, age_ms: i64) -> bool {
+        if age_ms < i64::from(self.config.offsets_retention_minutes) * 60_000 {
+            return false;
+        }
+        let inputs = self.cx.inputs;
+        let records_ms = inputs.record_retention.get().and_then(|retention| retention(&key.topic));
+        records_ms.is_none_or(|ms| age_ms >= ms.min(YEAR_MS) || inputs.headroom.is_tight())
     }
 }
 

@@ -19,4 +19,5 @@ mod replace;
 mod rewind;
 
 pub use delete::DeleteTopicOffsets;
+pub use expiry::BeginExpiry;
 pub use replace::GroupOffset;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::*;
 use crate::group::decider::GroupResponse;
-use ottla_base::env::Instant;
+use ottla_base::env::{Headroom, Instant};
 use ottla_base::machine::testing::{Mailbox, assert_round_trip};
 use ottla_base::machine::{
     AppendMode, Context, Decision, EntryKind, Machine, Position, ReplayEntry, RequestHandler,
@@ -30,6 +30,9 @@ pub struct GroupFixture {
     pub log: Vec<GroupRecord>,
     pub effects: Vec<GroupEffect>,
     pub batch_bytes_max: usize,
+    /// How long all topics keep their records, if nobody has set the offsets' retention.
+    pub record_retention_ms: Option<i64>,
+    pub headroom: Headroom,
     kafka: KafkaReplay,
     responses: Mailbox,
     now: Duration,
@@ -50,6 +53,8 @@ impl GroupFixture {
             log: Vec::new(),
             effects: Vec::new(),
             batch_bytes_max: 1 << 20,
+            record_retention_ms: None,
+            headroom: Headroom::default(),
             kafka: KafkaReplay::default(),
             responses: Mailbox::default(),
             now: Duration::ZERO,
@@ -71,7 +76,12 @@ impl GroupFixture {
             &Context<'_, GroupInputs>,
         ) -> Decision<GroupMachine>,
     ) {
-        let inputs = GroupInputs::new(Arc::new(ArcSwap::from_pointee(self.config.clone())));
+        let inputs = GroupInputs::new(
+            Arc::new(ArcSwap::from_pointee(self.config.clone())),
+            self.headroom.clone(),
+        );
+        let retention_ms = self.record_retention_ms;
+        inputs.record_retention.get_or_init(|| Box::new(move |_| retention_ms));
         inputs.image.store(self.image.clone());
         self.decision_count += 1;
         let cx = Context {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::fixture::*;
 use super::*;
 use ottla_base::common::TopicId;
+use ottla_base::env::{Env, Headroom};
 use ottla_metadata::{Image, READ_ONLY_GENERATION};
 use ottla_protocol::records::metadata::{
     PartitionRecord, RemoteStateRecord, RestorePoint, TopicRecord,
@@ -128,6 +129,40 @@ fn retention_starts_at_the_commit_or_when_the_group_becomes_empty() {
     assert_eq!((fixture.offsets().len(), fixture.state()), (1, "Empty"));
     fixture.advance_ms(650_000);
     assert_eq!((fixture.offsets().len(), fixture.state()), (0, "Dead"));
+}
+
+#[test]
+fn an_offset_lasts_as_long_as_its_topics_records_from_a_week_to_a_year() {
+    for (records_ms, days) in [(1, 7), (30 * DAY_MS as i64, 30), (i64::MAX, 365)] {
+        let check_interval_ms = DAY_MS as i64;
+        let config = GroupKeys {
+            offsets_retention_check_interval_ms: check_interval_ms,
+            ..default_config()
+        };
+        let mut fixture = GroupFixture::with_config(config);
+        fixture.record_retention_ms = Some(records_ms);
+        fixture.commit(commit_as("", -1, 1));
+        fixture.advance_ms((days - 1) * DAY_MS);
+        assert_eq!(fixture.offsets().len(), 1, "{days} days");
+        fixture.advance_ms(DAY_MS);
+        assert_eq!(fixture.offsets().len(), 0, "{days} days");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shortage_of_memory_takes_the_offsets_that_are_older_than_a_week() {
+    let mut fixture = GroupFixture::new();
+    fixture.record_retention_ms = Some(i64::MAX);
+    let env = Env::simulated(0);
+    env.files.create_dir_all("/proc/self".as_ref()).unwrap();
+    env.files.write("/proc/self/status".as_ref(), b"RssAnon:\t900 kB\n").unwrap();
+    fixture.headroom = Headroom::new(env, 1 << 20, || 0);
+    assert!(!fixture.headroom.is_exhausted());
+    fixture.commit(commit_as("", -1, 1));
+    fixture.advance_ms(6 * DAY_MS);
+    assert_eq!(fixture.offsets().len(), 1);
+    fixture.advance_ms(2 * DAY_MS);
+    assert_eq!(fixture.offsets().len(), 0);
 }
 
 #[test]

@@ -13,7 +13,7 @@ use super::{Header, Record, SeedOptions, TestError};
 use crate::directories::dirs::letter_case;
 use ottla_base::common::{IntoBTree, TopicPartition, key_partition, quoted};
 use ottla_base::env::{Env, File, Files, LetterCase, OpenMode};
-use ottla_config::{BrokerConfig, CompressionType, TimestampType, TopicConfig};
+use ottla_config::{BrokerConfig, CompressionType, RetentionStart, TimestampType, TopicConfig};
 use ottla_controller::{check_topic_name, topic_collision_key};
 use ottla_metadata::{Image, METADATA_TOPIC, is_internal_topic};
 use ottla_protocol::batch::{BatchBuilder, RecordHeader};
@@ -147,6 +147,7 @@ impl Staging {
         self.close_batches()?;
         for TargetTopic { name, config, oldest_ms, .. } in self.topics.values() {
             if config.cleanup_policy.delete
+                && config.retention_start == RetentionStart::Timestamp
                 && !self.config.ottla.log_retention_from_startup
                 && (0..self.now_ms - oldest_ms).contains(&config.retention_ms)
             {

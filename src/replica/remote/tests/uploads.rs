@@ -34,12 +34,26 @@ async fn the_lag_is_measured_in_an_outage() {
 
 #[tokio::test(start_paused = true)]
 async fn old_timestamps_after_newer_ones_do_not_expire_them() {
-    let it = TieredSetup::default().start().await;
+    let mut it = TieredSetup::default().start().await;
+    it.configure("retention.ms", &(7 * DAY_MS).to_string());
     for age_days in [[5; 3], [0; 3], [6; 3], [6; 3]].concat() {
         it.node.append(record_at(NOW_MS - age_days * DAY_MS)).await;
     }
     assert_eq!(it.settle().await, [0, 9, 12]);
     assert_eq!((it.expire(3 * DAY_MS).await, it.in_bucket().await), ([3, 9, 12], 3..12));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_default_week_counts_from_the_upload_of_old_records() {
+    let it = TieredSetup::default().start().await;
+    for _ in 0..12 {
+        it.node.append(record_at(NOW_MS - 6 * DAY_MS)).await;
+    }
+    assert_eq!(it.settle().await, [0, 9, 12]);
+    let local = format!("/data/t-0/{:020}.log", 9);
+    it.node.env.files.set_modified_ms(local.as_ref(), NOW_MS).unwrap();
+    assert_eq!((it.expire(3 * DAY_MS).await[0], it.in_bucket().await), (0, 0..12));
+    assert_eq!(it.expire(8 * DAY_MS).await, [12; 3]);
 }
 
 #[tokio::test(start_paused = true)]
