@@ -10,15 +10,15 @@ use tokio::sync::Notify;
 use super::convert::{arc_str, wire_str};
 use super::forwarding::forward_until;
 use super::handlers::{Call, create_topics};
-use super::internal_topics::{MIN_ISR_KEY, automatic_factor, automatic_min_isr};
 use super::partition_memory::PartitionMemoryError;
+use super::replica_growth::{automatic_factor, automatic_min_isr};
 use super::{Broker, ControllerApis, Role};
 use ottla_base::common::lock;
 use ottla_base::env::Instant;
 use ottla_base::telemetry::RateLimit;
 use ottla_config::ConfigSource;
 use ottla_controller::{NewTopic, check_topic_name};
-use ottla_metadata::is_internal_topic;
+use ottla_metadata::{MIN_ISR_KEY, is_internal_topic};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::create_topics_response::CreatableTopicResult;
 use ottla_protocol::messages::{CreateTopicsRequest, MetadataRequest};
@@ -94,6 +94,11 @@ impl Broker {
         deadline: Instant,
     ) -> Vec<CreatableTopicResult> {
         self.create_topics_for(None, topics, deadline).await
+    }
+
+    /// See [`ottla_metadata::Image::default_replication_factor`].
+    pub fn default_replication_factor(&self) -> i32 {
+        self.image().default_replication_factor(self.config.load().own_replication_factor())
     }
 
     /// Creates the internal topic `name` unless it exists. Clients only learn that their coordinator is
@@ -190,8 +195,9 @@ pub fn new_topic(broker: &Broker, name: &str) -> NewTopic {
     if topic.partitions == -1 && is_set("num.partitions") {
         topic.partitions = config.topics.num_partitions;
     }
-    if topic.replication_factor == -1 && is_set("default.replication.factor") {
-        let factor = config.topics.default_replication_factor;
+    if topic.replication_factor == -1
+        && let Some(factor) = config.own_replication_factor()
+    {
         topic.replication_factor = factor.try_into().unwrap_or(i16::MAX);
     }
     topic

@@ -19,8 +19,8 @@
 //! - `convert.rs`, `duplicates.rs`: conversion of wire types; items that a request repeats.
 //! - `repeats.rs`: the limit on what repeated items add to a response.
 //! - `leader_hints.rs`: the current leaders in Produce and Fetch responses (KIP-951).
-//! - `auto_create.rs`: automatic topic creation. `internal_topics.rs`: the replicas of the
-//!   coordinators' topics.
+//! - `auto_create.rs`: automatic topic creation. `replica_growth.rs`: the replicas that a topic
+//!   gains as brokers join.
 //! - `transactions/`: the check before a transactional write, and the delivery of markers.
 //! - `share_delivery/`: ShareFetch and ShareAcknowledge, and the topics for dead letters.
 //! - `share_state/`: the way to the share coordinators. `registry/`: that to the schema registry.
@@ -54,7 +54,6 @@ mod fetch_serving;
 mod forwarding;
 mod group_errors;
 mod handlers;
-mod internal_topics;
 mod items;
 mod leader_hints;
 mod loggers;
@@ -62,6 +61,7 @@ mod memory_census;
 mod partition_memory;
 mod registry;
 mod repeats;
+mod replica_growth;
 mod request_metrics;
 mod role;
 mod share_delivery;

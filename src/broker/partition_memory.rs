@@ -119,8 +119,7 @@ impl Broker {
         let defaults = &self.config.load().topics;
         let or_default = |value: i32, default: i32| if value == -1 { default } else { value };
         let count = or_default(topic.partitions, defaults.num_partitions);
-        let factor =
-            or_default(topic.replication_factor.into(), defaults.default_replication_factor);
+        let factor = or_default(topic.replication_factor.into(), self.default_replication_factor());
         self.placed_share(count.into(), usize::try_from(factor).unwrap_or(1))
     }
 

@@ -15,15 +15,11 @@ use ottla_base::common::{BrokerId, Offset, RetryBackoff, lock};
 use ottla_base::env::{Clock, Instant};
 use ottla_base::machine::{Journal, NotReadyError, SubmitError};
 use ottla_controller::{ControllerError, ControllerHandle};
-use ottla_metadata::{ConfigResourceType, Image, Publisher};
+use ottla_metadata::{Image, Publisher};
 use ottla_net::{PeerConnector, PeerError, PeerPool, PeerPurpose, ROUND_TRIP_MAX};
 use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::EnvelopeRequest;
 use ottla_protocol::messages::describe_quorum_response::PartitionData;
-use ottla_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
-use ottla_protocol::messages::{EnvelopeRequest, IncrementalAlterConfigsRequest};
-use ottla_protocol::text::wire_str;
 use ottla_quorum::{Quorum, QuorumLeader};
 
 /// Heartbeats, producer ids, ISRs, logs, health and the three directory reports each have one
@@ -296,32 +292,6 @@ impl ControllerClient {
             R::read_response(pool.call(address, &wire_request, R::VERSION, deadline).await?);
         pool.note_verdict(address, code);
         check_code(code).map(|()| output)
-    }
-
-    /// Has a controller on another node store a default for all brokers, and waits until this node's
-    /// image has it.
-    ///
-    /// # Errors
-    /// The same as [`Self::submit`].
-    pub async fn set_cluster_default(
-        &self,
-        key: &str,
-        value: &str,
-        deadline: Instant,
-    ) -> Result<(), ControllerClientError> {
-        let config =
-            AlterableConfig::default().with_name(wire_str(key)).with_value(Some(wire_str(value)));
-        let resource = AlterConfigsResource::default()
-            .with_resource_type(ConfigResourceType::Broker as i8)
-            .with_configs(vec![config]);
-        let request = &IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-        let attempt = |leader: QuorumLeader| async move {
-            let response =
-                self.0.own_requests.call(address(&leader)?, request, 1, deadline).await?;
-            response.responses.iter().try_for_each(|resource| check_code(resource.error_code))
-        };
-        self.retry(deadline, attempt).await?;
-        self.catch_up(deadline).await
     }
 
     /// Forwards a client's request and returns the response without its size field. By then this

@@ -44,6 +44,14 @@ pub fn isr_reporter(
 
 /// A leader has nothing to recover after an unclean election, so it is done as soon as it speaks.
 fn to_change(proposal: IsrProposal) -> IsrChange {
-    let IsrProposal { topic_id, index, leader_epoch, partition_epoch, isr } = proposal;
-    IsrChange { topic_id, index, leader_epoch, partition_epoch, isr, is_recovering: false }
+    let IsrProposal { topic_id, index, leader_epoch, partition_epoch, isr, next_leader } = proposal;
+    IsrChange {
+        topic_id,
+        index,
+        leader_epoch,
+        partition_epoch,
+        isr,
+        is_recovering: false,
+        next_leader,
+    }
 }

@@ -7,6 +7,7 @@
 //!   committed. A combined node has that from its controller; on any other, the second fetches it.
 //! - `lifecycle.rs`: a broker's registration, heartbeats and controlled shutdown.
 //!   `metadata_stall.rs`: what a broker does when it no longer follows the metadata.
+//!   `pause_watch.rs`: how it notices that it was frozen.
 //! - `controller_registration.rs`: a controller's registration.
 //! - `producer_ids.rs`: a broker's block of producer ids.
 //! - `replica_fetcher/`: a broker's fetches from the leaders that it follows. `isr_reports.rs`: its
@@ -37,6 +38,7 @@ mod local_feed;
 mod log_reporter;
 mod metadata_stall;
 mod observer;
+mod pause_watch;
 mod producer_ids;
 mod raft_transport;
 mod release_check;

@@ -28,6 +28,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A controlled shutdown waits this long for the other brokers to learn of it, since one of them
 /// may be dead. It then asks to be fenced regardless, and waits as long again for that.
 const SHUTDOWN_STEP: Duration = Duration::from_secs(1);
+/// Between those steps, it waits this long for successors that are still catching up.
+const HANDOVER_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// How a node with the broker role comes up. This is decided once, from its disk and its settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,12 +105,16 @@ pub struct BrokerLifecycle {
     /// `broker.heartbeat.interval.ms`
     interval: Duration,
     phase: watch::Sender<BrokerPhase>,
+    /// When the last heartbeat was sent that a controller has accepted.
+    renewed_at: watch::Sender<Option<Instant>>,
 }
 
 impl BrokerLifecycle {
     pub fn new(controller: ControllerClient, id: BrokerId, epoch: i64, interval: Duration) -> Self {
         let interval = interval.max(POLL_INTERVAL);
-        Self { controller, id, epoch, interval, phase: watch::Sender::new(BrokerPhase::Running) }
+        let (phase, renewed_at) =
+            (watch::Sender::new(BrokerPhase::Running), watch::Sender::new(None));
+        Self { controller, id, epoch, interval, phase, renewed_at }
     }
 
     /// The epoch of this broker's registration.
@@ -156,6 +162,7 @@ impl BrokerLifecycle {
             is_failing = result.is_err();
             if let Ok(result) = &result {
                 detector.on_response(result, metadata_offset, stall);
+                self.renewed_at.send_replace(Some(started));
             }
             let pause = match result {
                 Ok(result) if result.should_shut_down => return self.stop(),
@@ -183,6 +190,20 @@ impl BrokerLifecycle {
 
     pub(super) fn send_heartbeat_now(&self) {
         self.phase.send_modify(|_| {});
+    }
+
+    /// Completes when a controller has accepted a heartbeat that was sent after the call.
+    pub(super) async fn renew_session(&self) {
+        let now = self.controller.clock().now();
+        self.send_heartbeat_now();
+        // The sender lives in `self`, so waiting cannot fail.
+        let _ = self.renewed_at.subscribe().wait_for(|at| *at >= Some(now)).await;
+    }
+
+    fn is_handing_over(&self, image: &Image) -> bool {
+        let mut partitions = image.topics().partitions();
+        image.broker(self.id).is_some_and(|own| own.in_controlled_shutdown)
+            && partitions.any(|(.., partition)| partition.leader == Some(self.id))
     }
 
     fn is_alone(&self) -> bool {
@@ -222,7 +243,7 @@ impl BrokerLifecycle {
         self.wait_for_image(|image| image.broker(self.id).is_none_or(|own| !own.is_fenced)).await;
     }
 
-    async fn wait_for_image(&self, is_awaited: impl Fn(&Image) -> bool) {
+    pub(super) async fn wait_for_image(&self, is_awaited: impl Fn(&Image) -> bool) {
         let mut applied = self.controller.publisher().applied_offset();
         // The sender lives in `self`, so waiting cannot fail.
         while !is_awaited(&self.controller.image()) && applied.changed().await.is_ok() {}
@@ -237,6 +258,12 @@ impl BrokerLifecycle {
         }
         let mut phases = self.phase.subscribe();
         for step in [BrokerPhase::HandingOver, BrokerPhase::Fencing] {
+            if step == BrokerPhase::Fencing {
+                let handover = self.wait_for_image(|image| !self.is_handing_over(image));
+                clock
+                    .timeout_at(deadline.min(clock.deadline_in(HANDOVER_WAIT_MAX)), handover)
+                    .await;
+            }
             self.phase.send_modify(|phase| *phase = step.max(*phase));
             let released = phases.wait_for(|phase| *phase == BrokerPhase::Stopped);
             let step_end = deadline.min(clock.deadline_in(SHUTDOWN_STEP));

@@ -349,6 +349,7 @@ impl NodeRequest for AlterPartitionParams {
                     new_isr_with_epochs: members.collect(),
                     leader_recovery_state: change.is_recovering.into(),
                     partition_epoch: change.partition_epoch,
+                    next_leader: change.next_leader.map_or(-1, |id| id.0),
                 }
             });
             alter_partition::TopicData {

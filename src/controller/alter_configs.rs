@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::bootstrap::{ELR_FEATURE, MIN_ISR};
+use super::bootstrap::ELR_FEATURE;
 use super::brokers::ControllerSoftState;
 use super::config::{ConfigRules, ProposedConfigs};
 use super::config_rules::KafkaConfigRules;
@@ -12,12 +12,15 @@ use super::error::{
     BrokerRequestError, ControllerError, InvalidConfigError, InvalidRequestError, SizeLimitError,
 };
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
+use super::min_isr;
 use super::request::{AlterConfigResult, AlterConfigsParams, ConfigEdit, ConfigEdits, Recipient};
 use super::topic_name::check_topic_name;
 use ottla_base::common::BrokerId;
 use ottla_config::{BrokerConfig, check_direct_change};
-use ottla_metadata::{ConfigResource, ConfigResourceType, Configs, Image, MARK_KEYS};
-use ottla_protocol::records::metadata::{ClearElrRecord, ConfigRecord, MetadataRecord};
+use ottla_metadata::{
+    ConfigResource, ConfigResourceType, Configs, Image, MARK_KEYS, MIN_ISR_KEY, MinIsrOrigin,
+};
+use ottla_protocol::records::metadata::{ConfigRecord, MetadataRecord};
 
 /// An operation on one config key (Kafka's `AlterConfigOp.OpType`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,8 +85,7 @@ impl ControllerRequest for AlterConfigsParams {
     }
 }
 
-/// Another `min.insync.replicas` may let the high watermark pass the eligible replicas, so they are
-/// forgotten. Allowing unclean elections takes effect on the partitions that are without a leader.
+/// Allowing unclean elections takes effect on the partitions that are without a leader.
 fn with_partition_effects<R>(
     mut plan: ControllerResult<R>,
     image: &Image,
@@ -97,13 +99,11 @@ fn with_partition_effects<R>(
         if MARK_KEYS.contains(&&*config.name) {
             soft.returns.note_new_marks(image, cx);
         }
-        if *config.name == *MIN_ISR
-            && image.has_replication()
-            && image.feature_level(ELR_FEATURE) > 0
-        {
+        if *config.name == *MIN_ISR_KEY {
             let is_topic = config.resource_type == ConfigResourceType::Topic as i8;
-            let topic_name = if is_topic { config.resource_name.clone() } else { "".into() };
-            cleared.push(ClearElrRecord { topic_name }.into());
+            soft.is_unsettled |= !is_topic;
+            let topic = if is_topic { &*config.resource_name } else { "" };
+            cleared.extend(min_isr::clear_elr(image, topic));
         }
     }
     plan.records.extend(cleared);
@@ -355,17 +355,38 @@ impl ConfigDraft {
         if resource.kind == ConfigResourceType::Topic && image.topic(&resource.name).is_none() {
             return Err(ControllerError::NoTopicToConfigure(resource.name.clone()));
         }
+        Ok(self.changed_records(image, resource, before))
+    }
+
+    fn changed_records(
+        &self,
+        image: &Image,
+        resource: &ConfigResource,
+        before: &Configs,
+    ) -> Vec<MetadataRecord> {
+        let sets_min_isr = |key: &str| {
+            key == MIN_ISR_KEY
+                && *resource == ConfigResource::all_brokers()
+                && self.overrides.contains_key(key)
+        };
+        // An operator who sets the value that the controller has derived makes it stay.
+        let is_derived = image.min_isr_origin() != MinIsrOrigin::Operator;
         let keys = self.set_keys.iter().chain(&self.deleted_keys);
-        let changed = keys.filter(|key| self.overrides.get(*key) != before.get(*key));
+        let changed = keys.filter(|key| {
+            self.overrides.get(*key) != before.get(*key) || (is_derived && sets_min_isr(key))
+        });
         let record = |key: &String| {
+            let origin =
+                if sets_min_isr(key) { MinIsrOrigin::Operator } else { MinIsrOrigin::Unknown };
             MetadataRecord::from(ConfigRecord {
                 resource_type: resource.kind as i8,
                 resource_name: resource.name.clone(),
                 name: key.as_str().into(),
                 value: self.overrides.get(key).map(|value| value.as_str().into()),
+                origin: origin as i8,
             })
         };
-        Ok(changed.map(record).collect())
+        changed.map(record).collect()
     }
 
     /// While eligible leader replicas are enabled, all brokers must agree on `min.insync.replicas`.
@@ -374,7 +395,7 @@ impl ConfigDraft {
         image: &Image,
         resource: &ConfigResource,
     ) -> Result<(), InvalidConfigError> {
-        let has_min_isr = |keys: &[String]| keys.iter().any(|key| key == MIN_ISR);
+        let has_min_isr = |keys: &[String]| keys.iter().any(|key| key == MIN_ISR_KEY);
         if resource.kind != ConfigResourceType::Broker || image.feature_level(ELR_FEATURE) == 0 {
             return Ok(());
         }

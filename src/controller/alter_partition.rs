@@ -10,7 +10,7 @@ use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
 use super::partition_change::PartitionChangeBuilder;
 use super::request::{AlterPartitionParams, AlteredPartition, IsrChange};
 use ottla_base::common::{BrokerId, IntoBTree, LeaderEpoch};
-use ottla_metadata::{Image, PartitionRegistration};
+use ottla_metadata::{Image, PartitionRegistration, TopicImage};
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::records::metadata::MetadataRecord;
 
@@ -30,7 +30,7 @@ impl ControllerRequest for AlterPartitionParams {
         }
         let election = LeaderElection::new(image, soft, cx);
         let mut records = Vec::new();
-        let mut changed = BTreeSet::new();
+        let (mut changed, mut has_resigned) = (BTreeSet::new(), false);
         let results = self.changes.iter().map(|change| {
             // A second change of a partition was made for the epoch that the first has ended.
             if changed.contains(&(change.topic_id, change.index)) {
@@ -38,8 +38,9 @@ impl ControllerRequest for AlterPartitionParams {
             }
             let count = records.len();
             let result = self.alter(image, &election, change, &mut records);
-            if records.len() > count {
+            if let Some(record) = records.get(count) {
                 changed.insert((change.topic_id, change.index));
+                has_resigned |= change.next_leader.is_none() && self.is_resignation(record);
             }
             result
         });
@@ -48,8 +49,12 @@ impl ControllerRequest for AlterPartitionParams {
         if !plan.fits_in_batch(cx) {
             return ControllerResult::from_error(SizeLimitError::Batch);
         }
-        if plan.records.iter().any(|it| self.is_resignation(it)) {
+        if has_resigned {
             soft.returns.note_loss(self.broker, cx);
+        }
+        // A broker that shuts down stays until the others know of these changes too.
+        if let Some(session) = soft.sessions.get_mut(self.broker).filter(|_| !changed.is_empty()) {
+            session.shutdown_offset = None;
         }
         soft.returns.schedule(image, cx);
         soft.schedule_rebalance(cx);
@@ -58,9 +63,6 @@ impl ControllerRequest for AlterPartitionParams {
 }
 
 impl AlterPartitionParams {
-    /// Unlike in Kafka, an unchanged ISR bumps the partition epoch too. That is how a leader rules
-    /// out that an earlier request of unknown fate takes effect later. Also unlike in Kafka, a leader
-    /// may leave the ISR, which elects another member, and does so if no follower can reach it.
     fn alter(
         &self,
         image: &Image,
@@ -72,6 +74,37 @@ impl AlterPartitionParams {
         let partition =
             topic.partition(requested.index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         self.check_epochs(partition, requested)?;
+        let mut change = PartitionChangeBuilder::new(topic.id, requested.index, partition);
+        match requested.next_leader {
+            Some(next_leader) => election.end_handover(&mut change, topic, next_leader),
+            None => self.change_isr(election, topic, requested, &mut change)?,
+        }
+        election.finish_reassignment(&mut change, topic);
+        let record = change.build_even_if_empty();
+        let epoch_step = i32::from(record.leader >= 0);
+        records.push(record.into());
+        if change.target.leader != Some(self.broker) {
+            return Err(ErrorCode::NewLeaderElected);
+        }
+        Ok(AlteredPartition {
+            leader_epoch: LeaderEpoch(partition.leader_epoch.0 + epoch_step),
+            partition_epoch: partition.partition_epoch + 1,
+            isr: change.target.isr,
+            is_recovering: change.target.is_recovering,
+        })
+    }
+
+    /// Unlike in Kafka, an unchanged ISR bumps the partition epoch too. That is how a leader rules
+    /// out that an earlier request of unknown fate takes effect later. Also unlike in Kafka, a leader
+    /// may leave the ISR, which elects another member, and does so if no follower can reach it.
+    fn change_isr(
+        &self,
+        election: &LeaderElection<'_>,
+        topic: &TopicImage,
+        requested: &IsrChange,
+        change: &mut PartitionChangeBuilder<'_>,
+    ) -> Result<(), ErrorCode> {
+        let (image, partition) = (election.image, change.current);
         let isr: Vec<BrokerId> = requested.isr.iter().map(|(id, _)| *id).collect();
         let is_valid = !isr.is_empty()
             && isr.iter().all(|id| partition.replicas.contains(id))
@@ -88,36 +121,23 @@ impl AlterPartitionParams {
         let joins_in_vain = |id: &BrokerId| {
             !partition.isr.contains(id)
                 && election.is_stalled(partition, *id)
-                && isr.len() > election.min_isr(topic)
+                && isr.len() > election.min_isr(topic, partition)
         };
         if !requested.isr.iter().all(is_eligible) || isr.iter().any(joins_in_vain) {
             return Err(ErrorCode::IneligibleReplica);
         }
 
-        let mut change = PartitionChangeBuilder::new(topic.id, requested.index, partition);
         change.target.is_recovering = requested.is_recovering;
         let followers = others_in_sync(partition, self.broker);
         let drops_follower = followers.iter().any(|id| !isr.contains(id));
         match election.successor_after_cut(partition, self.broker).filter(|_| drops_follower) {
             Some(successor) => {
                 change.set_leader(successor);
-                election.set_isr(&mut change, topic, followers);
+                election.set_isr(change, topic, followers);
             }
-            None => election.set_isr(&mut change, topic, isr),
+            None => election.set_isr(change, topic, isr),
         }
-        election.finish_reassignment(&mut change, topic);
-        let record = change.build_even_if_empty();
-        let epoch_step = i32::from(record.leader >= 0);
-        records.push(record.into());
-        if change.target.leader != Some(self.broker) {
-            return Err(ErrorCode::NewLeaderElected);
-        }
-        Ok(AlteredPartition {
-            leader_epoch: LeaderEpoch(partition.leader_epoch.0 + epoch_step),
-            partition_epoch: partition.partition_epoch + 1,
-            isr: change.target.isr,
-            is_recovering: change.target.is_recovering,
-        })
+        Ok(())
     }
 
     /// The end of a reassignment may also change the leader, but says nothing against it.

@@ -2,17 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use super::min_isr;
 use super::request::RegisterBrokerParams;
 use super::security::security_feature_record;
 use ottla_base::common::{IntoBTree, Offset};
 use ottla_base::machine::{AppendMode, JournalBatch, Record};
 use ottla_config::BrokerConfig;
 use ottla_metadata::{
-    BACKUP_FEATURE, BrokerRegistration, ConfigResourceType, FeatureRange, MIRROR_FEATURE,
+    BACKUP_FEATURE, BrokerRegistration, FeatureRange, MIRROR_FEATURE, MinIsrOrigin,
     RELEASE_FEATURE, REMOTE_FEATURE, REPLICATION_FEATURE, SECURITY_FEATURE, STREAMS_FEATURE,
-    TXN_FEATURE,
+    StatedSetting, TXN_FEATURE,
 };
-use ottla_protocol::records::metadata::{ConfigRecord, FeatureLevelRecord, MetadataRecord};
+use ottla_protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
 /// A feature of Kafka 4.4 that this version supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,20 +42,6 @@ pub const SHARE_FEATURE: &str = "share.version";
 pub const KRAFT_FEATURE: &str = "kraft.version";
 /// The bucket's latest format.
 pub(super) const REMOTE_LEVEL_MAX: i16 = 2;
-/// The config that all brokers must agree on while [`ELR_FEATURE`] is enabled.
-pub(super) const MIN_ISR: &str = "min.insync.replicas";
-
-/// A record that sets `min.insync.replicas` for the broker `name`, or cluster-wide if `name` is
-/// empty. A `value` of `None` removes the setting.
-pub(super) fn min_isr_record(name: &str, value: Option<String>) -> MetadataRecord {
-    let config = ConfigRecord {
-        resource_type: ConfigResourceType::Broker as i8,
-        resource_name: name.into(),
-        name: MIN_ISR.into(),
-        value: value.map(Into::into),
-    };
-    config.into()
-}
 
 /// The features that this version knows and that a new cluster finalizes. `metadata.version`
 /// comes first because it determines how later records are read. The default levels are those of
@@ -84,6 +71,9 @@ pub fn supported_features(config: &BrokerConfig) -> Vec<FeatureRange> {
     if config.remote.backup {
         features.push(without_level(BACKUP_FEATURE));
     }
+    let factor = config.own_replication_factor();
+    features.extend(factor.map(|it| StatedSetting::ReplicationFactor.to_feature(it)));
+    features.extend(config.own_min_isr().map(|it| StatedSetting::MinIsr.to_feature(it)));
     features
 }
 
@@ -115,7 +105,7 @@ pub fn bootstrap(
     let finalized = FEATURES.iter().filter_map(|feature| Some((feature, level(feature)?)));
     let mut records: Vec<MetadataRecord> = finalized.map(record).collect();
     if levels.get(ELR_FEATURE).is_some_and(|level| *level > 0) {
-        records.push(min_isr_record("", Some(min_insync_replicas.to_string())));
+        records.push(min_isr::derived_record(min_insync_replicas, MinIsrOrigin::Files));
     }
     if !credentials.is_empty() {
         records.push(security_feature_record());

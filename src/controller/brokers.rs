@@ -12,6 +12,7 @@ use super::health::HealthReports;
 use super::leader_returns::LeaderReturns;
 use super::log_reports::LogReports;
 use super::machine::{Controller, ControllerContext, ControllerRequest, ControllerResult};
+use super::min_isr;
 use super::placement::is_active;
 use super::registration::RestartProgress;
 use super::request::{
@@ -149,7 +150,9 @@ impl ControllerSoftState {
         cx: &ControllerContext<'_>,
     ) -> Vec<MetadataRecord> {
         self.is_unsettled = false;
-        self.settle_brokers(image, |_| true, cx)
+        let mut records = self.settle_brokers(image, |_| true, cx);
+        records.extend(min_isr::pending_records(image, cx));
+        records
     }
 
     /// Like [`Self::settle`], for the partitions of some brokers.
@@ -343,9 +346,13 @@ fn is_handover_complete(
     id: BrokerId,
     cx: &ControllerContext<'_>,
 ) -> bool {
+    let is_leading = LeaderElection::new(image, soft, cx).has_leaderships(id);
     let Some(session) = soft.sessions.get_mut(id).filter(|_| !soft.is_unsettled) else {
         return false;
     };
+    if is_leading {
+        return false;
+    }
     // If the handover took several batches, or began under another controller, it has ended by now.
     let offset = *session.shutdown_offset.get_or_insert(cx.position.0 - 1);
     soft.sessions.have_all_applied(image, offset)
@@ -364,6 +371,8 @@ impl ControllerRequest for UnregisterBrokerParams {
             return ControllerResult::from_error(BrokerRequestError::UnknownBroker(self.id));
         };
         soft.sessions.remove(self.id);
+        // Its file no longer counts for `min.insync.replicas`.
+        soft.is_unsettled = true;
         let record = UnregisterBrokerRecord { broker_id: self.id.0, broker_epoch: broker.epoch };
         ControllerResult { records: soft.change_broker(image, record, cx), response: Ok(()) }
     }

@@ -22,8 +22,8 @@ pub struct ControllerConfig {
     pub node_id: BrokerId,
     /// `num.partitions`.
     pub num_partitions: i32,
-    /// `default.replication.factor`.
-    pub default_replication_factor: i32,
+    /// `default.replication.factor`, if it is set.
+    pub default_replication_factor: Option<i32>,
     /// `delete.topic.enable`.
     pub is_deletion_enabled: bool,
     /// `leader.imbalance.check.interval.seconds`, unless `auto.leader.rebalance.enable` is off.
@@ -56,7 +56,7 @@ impl ControllerConfig {
         Self {
             node_id: BrokerId(config.node.node_id),
             num_partitions: config.topics.num_partitions,
-            default_replication_factor: config.topics.default_replication_factor,
+            default_replication_factor: config.own_replication_factor(),
             is_deletion_enabled: config.topics.delete_topic_enable,
             rebalance_interval: replication.auto_leader_rebalance_enable.then_some(interval),
             returns_leaders_early: !config.is_explicit("auto.leader.rebalance.enable")
@@ -70,6 +70,11 @@ impl ControllerConfig {
             deleted_topics: None,
             letter_case: LetterCase::Significant,
         }
+    }
+
+    /// The `default.replication.factor` of this node, or else of the brokers, if any has set it.
+    pub(super) fn chosen_replication_factor(&self, image: &Image) -> Option<i32> {
+        self.default_replication_factor.or_else(|| image.stated_replication_factor())
     }
 }
 
@@ -95,8 +100,8 @@ pub trait ConfigRules: Send + Sync + 'static {
     /// The effective configs of a topic with `overrides`, ordered by name.
     fn describe_topic(&self, image: &Image, overrides: &Configs) -> Vec<ConfigEntry>;
 
-    /// The effective `min.insync.replicas` of a topic with `overrides`.
-    fn min_insync_replicas(&self, image: &Image, overrides: Option<&Configs>) -> usize;
+    /// The `min.insync.replicas` that a topic inherits.
+    fn min_insync_replicas(&self, image: &Image) -> usize;
 
     /// The effective `unclean.leader.election.enable` of a topic with `overrides`.
     fn is_unclean_election_enabled(&self, image: &Image, overrides: Option<&Configs>) -> bool;

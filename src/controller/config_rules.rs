@@ -210,9 +210,9 @@ impl ConfigRules for KafkaConfigRules {
         entries
     }
 
-    fn min_insync_replicas(&self, image: &Image, overrides: Option<&Configs>) -> usize {
+    fn min_insync_replicas(&self, image: &Image) -> usize {
         let value = self
-            .dynamic_value(image, overrides, "min.insync.replicas")
+            .dynamic_value(image, None, "min.insync.replicas")
             .and_then(|text| text.trim().parse().ok());
         value.unwrap_or_else(|| {
             self.static_config.topic_defaults.min_insync_replicas.max(1) as usize

@@ -7,7 +7,7 @@ use super::error::{
     SizeLimitError,
 };
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
-use super::placement::{self, ReplicaPlacer};
+use super::placement::{self, Placement, ReplicaCount, ReplicaPlacer};
 use super::request::{CreatePartitionsParams, CreatePartitionsResult, NewPartitions};
 use super::restore_topics::first_epoch;
 use ottla_base::common::BrokerId;
@@ -94,13 +94,15 @@ fn add_partitions(
         );
     }
     let added = request.count - current;
-    let factor = topic.replication_factor() as i32;
-    let partitions = match &request.assignments {
-        Some(assignments) => validate_assignments(image, topic, added, assignments)?,
-        None => placer.place(current, added, factor)?,
+    let placement = match &request.assignments {
+        Some(assignments) => Placement {
+            partitions: validate_assignments(image, topic, added, assignments)?,
+            wanted_replicas: topic.wanted_replicas(),
+        },
+        None => placer.place(current, added, ReplicaCount::like(topic))?,
     };
     let epoch = first_epoch(&topic.name, topic.id, cx);
-    Ok(placement::new_partition_records(image, topic.id, current, partitions, epoch)?)
+    Ok(placement::new_partition_records(image, topic.id, current, placement, epoch)?)
 }
 
 fn validate_assignments(

@@ -12,15 +12,16 @@ use super::error::{
     ReplicaAssignmentError, SizeLimitError,
 };
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
-use super::placement::{self, ReplicaPlacer};
+use super::placement::{self, Placement, ReplicaCount, ReplicaPlacer};
 use super::request::{CreateTopicResult, CreateTopicsParams, CreatedTopic, NewTopic};
 use super::restore_topics::first_epoch;
 use super::topic_name::{self, Collisions};
 use ottla_base::common::{BrokerId, TopicId, TopicName};
 use ottla_base::env::Random;
+use ottla_config::ConfigEntry;
 use ottla_metadata::{
-    ConfigResource, ConfigResourceType, Configs, Image, METADATA_TOPIC, SCHEMAS_TOPIC,
-    is_internal_topic,
+    ConfigResource, ConfigResourceType, Configs, DEFAULT_REPLICATION_FACTOR, Image, METADATA_TOPIC,
+    MIN_ISR_KEY, SCHEMAS_TOPIC, is_internal_topic,
 };
 use ottla_protocol::records::metadata::{ConfigRecord, MetadataRecord, TopicRecord};
 
@@ -123,22 +124,26 @@ fn create_topic(
     }
     collisions.check(name)?;
     let configs = validate_configs(image, topic, cx)?;
-    let partitions = if topic.assignments.is_empty() {
-        place_automatically(topic, cx, placer)?
+    let placement = if topic.assignments.is_empty() {
+        place_automatically(image, topic, cx, placer)?
     } else {
-        validate_assignments(image, topic)?
+        Placement { partitions: validate_assignments(image, topic)?, wanted_replicas: 0 }
     };
     let reused_id = cx.inputs.deleted_topics.as_ref().and_then(|it| it.reusable_id(name));
     let reused_id = reused_id.filter(|id| image.topics().by_id(*id).is_none());
     let reused_id = reused_id.filter(|id| !image.remote().deleted_topics.contains(id));
     let id = reused_id.unwrap_or_else(|| generate_topic_id(image, &placer.random));
-    let created = CreatedTopic {
+    let mut created = CreatedTopic {
         id,
-        partitions: partitions.len() as i32,
-        replication_factor: partitions.first().map_or(0, Vec::len) as i16,
+        partitions: placement.partitions.len() as i32,
+        replication_factor: placement.partitions.first().map_or(0, Vec::len) as i16,
         configs: cx.inputs.rules.describe_topic(image, &configs),
     };
-    Ok((created, topic_records(image, name, id, configs, partitions, cx)?))
+    let inherits_default = image.has_default_min_isr(name) && !configs.contains_key(MIN_ISR_KEY);
+    if inherits_default && created.replication_factor < DEFAULT_REPLICATION_FACTOR {
+        ConfigEntry::show_default(&mut created.configs, MIN_ISR_KEY, 1);
+    }
+    Ok((created, topic_records(image, name, id, configs, placement, cx)?))
 }
 
 fn topic_records(
@@ -146,10 +151,10 @@ fn topic_records(
     name: &TopicName,
     id: TopicId,
     configs: Configs,
-    partitions: Vec<Vec<BrokerId>>,
+    placement: Placement,
     cx: &ControllerContext<'_>,
 ) -> Result<Vec<MetadataRecord>, ControllerError> {
-    let mut records = Vec::with_capacity(1 + configs.len() + partitions.len());
+    let mut records = Vec::with_capacity(1 + configs.len() + placement.partitions.len());
     records.push(TopicRecord { name: name.clone(), topic_id: id.0, ..Default::default() }.into());
     records.extend(configs.into_iter().map(|(key, value)| {
         MetadataRecord::from(ConfigRecord {
@@ -157,10 +162,11 @@ fn topic_records(
             resource_name: name.clone(),
             name: key.into(),
             value: Some(value.into()),
+            ..Default::default()
         })
     }));
     let epoch = first_epoch(name, id, cx);
-    records.extend(placement::new_partition_records(image, id, 0, partitions, epoch)?);
+    records.extend(placement::new_partition_records(image, id, 0, placement, epoch)?);
     Ok(records)
 }
 
@@ -196,22 +202,24 @@ fn validate_configs(
 }
 
 fn place_automatically(
+    image: &Image,
     topic: &NewTopic,
     cx: &ControllerContext<'_>,
     placer: &ReplicaPlacer<'_>,
-) -> Result<Vec<Vec<BrokerId>>, ControllerError> {
+) -> Result<Placement, ControllerError> {
     if topic.replication_factor < -1 || topic.replication_factor == 0 {
         return Err(PlacementError::NotPositive.into());
     }
     if topic.partitions < -1 || topic.partitions == 0 {
         return Err(PartitionCountError::NotPositive.into());
     }
-    let or_default =
-        |requested: i32, default: i32| if requested == -1 { default } else { requested };
-    let partitions = or_default(topic.partitions, cx.inputs.num_partitions);
-    let replication_factor =
-        or_default(topic.replication_factor.into(), cx.inputs.default_replication_factor);
-    Ok(placer.place(0, partitions, replication_factor)?)
+    let partitions =
+        if topic.partitions == -1 { cx.inputs.num_partitions } else { topic.partitions };
+    let factor = match topic.replication_factor {
+        -1 => cx.inputs.chosen_replication_factor(image),
+        requested => Some(requested.into()),
+    };
+    Ok(placer.place(0, partitions, ReplicaCount::of_new(factor))?)
 }
 
 fn validate_assignments(

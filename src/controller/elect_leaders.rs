@@ -1,5 +1,7 @@
 //! ElectLeaders: an operator's preferred and unclean elections (KIP-183, KIP-460).
 
+use std::sync::Arc;
+
 use uuid::Uuid;
 
 use super::brokers::ControllerSoftState;
@@ -43,12 +45,16 @@ impl ControllerRequest for ElectLeadersParams {
             let mut partitions = Vec::new();
             for index in indexes {
                 let result = match elected.contains(&(topic_id, index)) {
-                    true => Ok(()),
+                    true => self.outcome(image, &topic, index).unwrap_or_else(|| {
+                        is_finished = false;
+                        Ok(())
+                    }),
                     false => self.elect(image, &election, &topic, index).map(|record| {
                         let has_room = records.len() < Decision::<Controller>::RECORDS_MAX;
                         let Some(record) = record.filter(|_| has_room) else {
                             return is_finished = false;
                         };
+                        is_finished &= !begins_handover(&record);
                         elected.insert((topic_id, index));
                         records.push(record);
                     }),
@@ -74,6 +80,24 @@ impl ControllerRequest for ElectLeadersParams {
 }
 
 impl ElectLeadersParams {
+    /// What has become of an earlier round's election. Returns `None` while its handover goes on.
+    fn outcome(
+        &self,
+        image: &Image,
+        name: &TopicName,
+        index: i32,
+    ) -> Option<Result<(), PartitionRequestError>> {
+        let partition = image.topic(name).and_then(|topic| topic.partition(index));
+        let is_not_preferred = |it: &&Arc<PartitionRegistration>| {
+            self.election_type == PREFERRED && it.leader.as_ref() != it.replicas.first()
+        };
+        match partition.filter(is_not_preferred) {
+            None => Some(Ok(())),
+            Some(partition) if self.may_wait && !partition.successors.is_empty() => None,
+            Some(_) => Some(Err(PartitionRequestError::PreferredLeaderNotAvailable)),
+        }
+    }
+
     /// Returns `None` for an election that is put off.
     fn elect(
         &self,
@@ -88,8 +112,8 @@ impl ElectLeadersParams {
         let partition = topic.partition(index).ok_or_else(unknown_partition)?;
         match (self.election_type, partition.leader) {
             (PREFERRED, leader) if leader.as_ref() != partition.replicas.first() => {
-                let record = election.elect_preferred(topic, index, partition);
-                record.map(|it| Some(it.into())).ok_or(PreferredLeaderNotAvailable)
+                let change = election.elect_preferred(topic, index, partition);
+                Ok(Some(change.ok_or(PreferredLeaderNotAvailable)?.build_even_if_empty().into()))
             }
             (UNCLEAN, None) => self.elect_unclean(election, topic, index, partition),
             _ => Err(ElectionNotNeeded),
@@ -115,7 +139,7 @@ impl ElectLeadersParams {
                 return restart_empty(change, sole).map(Some);
             }
             let survey = election.survey(&change);
-            if self.waits_for_logs && survey.has_pending() {
+            if self.may_wait && survey.has_pending() {
                 return Ok(None);
             }
             let leader = survey
@@ -125,6 +149,10 @@ impl ElectLeadersParams {
         }
         Ok(Some(change.build_even_if_empty().into()))
     }
+}
+
+fn begins_handover(record: &MetadataRecord) -> bool {
+    matches!(record, MetadataRecord::PartitionChange(it) if !it.successors.is_empty())
 }
 
 /// Gives up a sole replica whose directory is gone. By the jump of the epoch, its broker knows to

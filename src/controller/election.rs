@@ -8,9 +8,9 @@ use super::bootstrap::ELR_FEATURE;
 use super::brokers::ControllerSoftState;
 use super::config::ConfigRules;
 use super::machine::ControllerContext;
-use super::partition_change::PartitionChangeBuilder;
+use super::partition_change::{PartitionChangeBuilder, is_reassignment_ready, target_of};
 use super::placement::is_active;
-use ottla_base::common::{BrokerId, TopicId, TopicPartition};
+use ottla_base::common::{BrokerId, CompactSort, TopicId, TopicPartition};
 use ottla_base::env::Instant;
 use ottla_metadata::{
     Configs, Image, LOST_DIRECTORY_ID, NodeMarks, PartitionRegistration, TopicImage,
@@ -26,7 +26,7 @@ pub(super) struct LeaderElection<'a> {
     rules: &'a dyn ConfigRules,
     marks: NodeMarks<'a>,
     /// A broker whose process has ended, though `image` may still show it as active.
-    ended: Option<BrokerId>,
+    pub ended: Option<BrokerId>,
 }
 
 impl<'a> LeaderElection<'a> {
@@ -59,7 +59,12 @@ impl<'a> LeaderElection<'a> {
             if !partition.replicas.iter().any(&is_affected) {
                 return None;
             }
-            let is_offline = |id| !self.is_acceptable_leader(partition, id);
+            // A leader that shuts down stays until it has handed over.
+            let is_offline = |id| {
+                !self.is_acceptable_leader(partition, id)
+                    && (partition.leader != Some(id)
+                        || self.successors_of_leaving(topic, partition).is_empty())
+            };
             // A damaged replica counts as repaired at a high watermark that may lag, so it has to
             // earn its eligibility anew, in the ISR.
             let is_unclean = |id| {
@@ -67,7 +72,8 @@ impl<'a> LeaderElection<'a> {
                 (is_lost && partition.replicas.len() > 1) || self.image.broker(id).is_none()
             };
             let change = self.take_offline(topic, index, partition, is_offline, is_unclean);
-            if change.is_some() || partition.leader.is_some() {
+            let has_leader = partition.leader.is_some_and(|id| self.is_up(id));
+            if change.is_some() || has_leader {
                 return change;
             }
             let mut change = PartitionChangeBuilder::new(topic.id, index, partition);
@@ -134,6 +140,7 @@ impl<'a> LeaderElection<'a> {
                 change.target.last_known_elr.push(*id);
             }
         }
+        self.resume_reassignment(&mut change, topic);
         self.ensure_leader(&mut change, topic);
         change.build()
     }
@@ -182,7 +189,7 @@ impl<'a> LeaderElection<'a> {
         let is_due = partition.leader != Some(preferred)
             && self.soft.returns.is_ready(preferred, self.now)
             && !self.is_in_trouble(partition, preferred);
-        is_due.then(|| self.elect_preferred(topic, index, partition))?
+        is_due.then(|| self.elect_preferred(topic, index, partition))??.build()
     }
 
     /// Replaces a leader that is in maintenance or retired. It stays in the ISR.
@@ -193,10 +200,14 @@ impl<'a> LeaderElection<'a> {
         partition: &PartitionRegistration,
     ) -> Option<PartitionChangeRecord> {
         partition.leader.filter(|id| self.marks.is_marked(*id))?;
-        let mut successors =
-            partition.replicas.iter().copied().filter(|id| self.is_willing(partition, *id));
+        let mut successors = partition.replicas.clone();
+        successors
+            .retain(|id| self.is_willing(partition, *id) && !self.is_in_trouble(partition, *id));
+        if successors.is_empty() {
+            return None;
+        }
         let mut change = PartitionChangeBuilder::new(topic.id, index, partition);
-        change.set_leader(successors.find(|id| !self.is_in_trouble(partition, *id))?);
+        self.hand_over(&mut change, topic, successors);
         change.build()
     }
 
@@ -207,16 +218,17 @@ impl<'a> LeaderElection<'a> {
             && !self.marks.is_marked(id)
     }
 
-    pub fn elect_preferred(
+    /// Returns `None` if the first replica cannot take over.
+    pub fn elect_preferred<'p>(
         &self,
         topic: &TopicImage,
         index: i32,
-        partition: &PartitionRegistration,
-    ) -> Option<PartitionChangeRecord> {
+        partition: &'p PartitionRegistration,
+    ) -> Option<PartitionChangeBuilder<'p>> {
         let preferred = partition.replicas.first().filter(|id| self.is_willing(partition, **id))?;
         let mut change = PartitionChangeBuilder::new(topic.id, index, partition);
-        change.set_leader(*preferred);
-        change.build()
+        self.hand_over(&mut change, topic, vec![*preferred]);
+        Some(change)
     }
 
     /// Whether `broker` leads any partition.
@@ -240,8 +252,8 @@ impl<'a> LeaderElection<'a> {
         self.rules.is_unclean_election_enabled(self.image, self.overrides(topic))
     }
 
-    pub fn min_isr(&self, topic: &TopicImage) -> usize {
-        self.rules.min_insync_replicas(self.image, self.overrides(topic))
+    pub fn min_isr(&self, topic: &TopicImage, partition: &PartitionRegistration) -> usize {
+        self.image.min_isr(&topic.name, partition, self.rules.min_insync_replicas(self.image))
     }
 
     fn overrides(&self, topic: &TopicImage) -> Option<&Configs> {
@@ -257,6 +269,7 @@ impl<'a> LeaderElection<'a> {
         isr: Vec<BrokerId>,
     ) {
         let target = &mut change.target;
+        target.successors.retain(|id| isr.contains(id));
         if self.image.feature_level(ELR_FEATURE) == 0 {
             target.elr.clear();
             // The last ISR member stays, because no other replica has all the data.
@@ -282,12 +295,13 @@ impl<'a> LeaderElection<'a> {
 
     /// Removes the ISR's members from the ELR, and empties it once the ISR is large enough to commit.
     fn update_elr(&self, change: &mut PartitionChangeBuilder<'_>, topic: &TopicImage) {
-        let PartitionRegistration { replicas, isr, elr, last_known_elr, .. } = &mut change.target;
+        let min_isr = self.min_isr(topic, &change.target).min(change.target.min_isr_max());
+        let PartitionRegistration { isr, elr, last_known_elr, .. } = &mut change.target;
         if self.image.feature_level(ELR_FEATURE) == 0 {
             return elr.clear();
         }
 
-        if isr.len() >= self.min_isr(topic).min(replicas.len()) {
+        if isr.len() >= min_isr {
             elr.clear();
             last_known_elr.clear();
         } else {
@@ -296,15 +310,45 @@ impl<'a> LeaderElection<'a> {
     }
 
     /// Completes the target's reassignment if it is ready, and finds a leader among the replicas
-    /// that are left.
+    /// that are left. A leader that is to be removed hands over first.
     pub fn finish_reassignment(&self, change: &mut PartitionChangeBuilder<'_>, topic: &TopicImage) {
-        change.complete_reassignment_if_ready();
+        let target = &change.target;
+        if is_reassignment_ready(target) {
+            let is_removed = |id: &BrokerId| target.removing_replicas.contains(id);
+            let mut successors = match target.leader.filter(is_removed) {
+                Some(_) => self.successors_of_leaving(topic, target),
+                None => Vec::new(),
+            };
+            successors.retain(|id| !is_removed(id));
+            match successors.is_empty() {
+                true => change.end_reassignment(target_of(target)),
+                false => change.target.successors = successors,
+            }
+        }
         // The minimum size of the ISR depends on the number of replicas.
         self.update_elr(change, topic);
         self.ensure_leader(change, topic);
     }
 
-    /// Unless the target's leader can stay, elects the first acceptable replica from the ISR, then
+    /// Goes on with a reassignment that only waits for a handover, whose leader may have been replaced.
+    pub fn resume_reassignment(&self, change: &mut PartitionChangeBuilder<'_>, topic: &TopicImage) {
+        if is_reassignment_ready(&change.target) {
+            self.finish_reassignment(change, topic);
+        }
+    }
+
+    /// The members of the ISR that may lead, in order of preference.
+    pub fn candidates_in_sync(&self, partition: &PartitionRegistration) -> Vec<BrokerId> {
+        let mut candidates = partition.replicas.clone();
+        candidates
+            .retain(|id| partition.isr.contains(id) && self.is_acceptable_leader(partition, *id));
+        candidates.compact_sort_by_key(|id| {
+            (self.has_disk_trouble(partition, *id), self.marks.is_marked(*id))
+        });
+        candidates
+    }
+
+    /// Unless the target's leader can stay or hand over, elects the first acceptable replica from the ISR, then
     /// the ELR, and then the most complete log: once all have answered that may have more, or
     /// sooner if the topic allows unclean elections.
     pub fn ensure_leader(&self, change: &mut PartitionChangeBuilder<'_>, topic: &TopicImage) {
@@ -313,13 +357,16 @@ impl<'a> LeaderElection<'a> {
         if leader.is_some_and(|id| isr.contains(&id) && is_acceptable(id)) {
             return;
         }
+        let successors = self.successors_of_leaving(topic, &change.target);
+        if !successors.is_empty() {
+            change.target.successors = successors;
+            return;
+        }
         let acceptable = || replicas.iter().copied().filter(|id| is_acceptable(*id));
         // A sole replica has all the records that are left, whatever happened to it.
         let sole = || acceptable().next().filter(|_| replicas.len() == 1);
         let eligible = || self.eligible_leader(change);
-        let rank =
-            |id: &BrokerId| (self.has_disk_trouble(&change.target, *id), self.marks.is_marked(*id));
-        let in_sync = acceptable().filter(|id| isr.contains(id)).min_by_key(rank);
+        let in_sync = self.candidates_in_sync(&change.target).first().copied();
         if let Some(leader) = in_sync.or_else(sole).or_else(eligible) {
             change.set_leader(leader);
             // The minimum may have been lowered meanwhile, so that this leader commits on its own.
@@ -340,7 +387,10 @@ impl<'a> LeaderElection<'a> {
                 change.set_unclean_leader(leader);
                 change.target.is_recovering = !skips_recovery;
             }
-            None => change.target.leader = None,
+            None => {
+                change.target.leader = None;
+                change.target.successors.clear();
+            }
         }
     }
 

@@ -145,6 +145,7 @@ impl ReportHealthParams {
             if election.leaves_isr(topic, partition, self.broker) {
                 election.set_isr(&mut change, topic, others_in_sync(partition, self.broker));
             }
+            election.resume_reassignment(&mut change, topic);
             change.build()
         });
         let records = ChangeBatch::take_from(changes).records;
@@ -268,7 +269,7 @@ impl LeaderElection<'_> {
         partition: &PartitionRegistration,
         id: BrokerId,
     ) -> bool {
-        self.is_stalled(partition, id) && partition.isr.len() > self.min_isr(topic)
+        self.is_stalled(partition, id) && partition.isr.len() > self.min_isr(topic, partition)
     }
 
     /// Who may lead once `broker` has given way, in order of preference. It is nobody if it need not.

@@ -12,10 +12,11 @@
 //! - `request.rs`, `error.rs`: the parameters, results and errors of all requests.
 //! - Topics: `create_topics.rs`, `create_partitions.rs`, `delete_topics.rs`, `auto_create.rs`,
 //!   `topic_name.rs`, `placement.rs`; `restore_topics.rs` for a test's snapshot; `mirror.rs`.
-//! - Configs: `alter_configs.rs`, `config_rules.rs`; `config.rs` has the controller's own settings.
+//! - Configs: `alter_configs.rs`, `config_rules.rs`, `min_isr.rs`; `config.rs` has the controller's
+//!   own settings.
 //! - Nodes: `registration.rs`, `brokers.rs`, `sessions.rs`, `producer_ids.rs`, `schema_ids.rs`.
 //! - Leaders and replicas: `election.rs`, `partition_change.rs`, `alter_partition.rs`,
-//!   `elect_leaders.rs`, `reassign_partitions.rs`.
+//!   `elect_leaders.rs`, `handover.rs`, `reassign_partitions.rs`.
 //! - Partitions without an eligible replica: `log_reports.rs`, `best_log.rs`, `wait_warnings.rs`.
 //! - Log directories: `assign_directories.rs`, `fail_directories.rs`, `cordon.rs`.
 //! - The claim to the remote store: `remote.rs`.
@@ -56,10 +57,12 @@ mod election;
 mod error;
 mod fail_directories;
 mod handle;
+mod handover;
 mod health;
 mod leader_returns;
 mod log_reports;
 mod machine;
+mod min_isr;
 mod mirror;
 mod partition_change;
 mod placement;
@@ -100,6 +103,7 @@ pub use error::{
 pub use handle::{ControllerHandle, new_runtime};
 pub use log_reports::EPOCH_MARGIN;
 pub use machine::{Controller, ControllerRequest};
+pub use min_isr::describe_topic_configs;
 pub use mirror::{MirrorChange, MirrorTopicsParams, needs_higher_epoch};
 pub use recovery::{recovery_records, skip_producer_ids};
 pub use registration::supports_controller_registration;

@@ -12,13 +12,13 @@ use super::error::{
     ControllerError, InvalidRequestError, MirrorError, PartitionCountError, SizeLimitError,
 };
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
-use super::placement::{self, ReplicaPlacer};
+use super::placement::{self, ReplicaCount, ReplicaPlacer};
 use super::restore_topics::first_epoch;
 use super::topic_name::{Collisions, check_topic_name};
 use ottla_base::common::{LeaderEpoch, TopicId};
 use ottla_metadata::{
-    Image, METADATA_TOPIC, METADATA_TOPIC_ID, MIRROR_FEATURE, PartitionRegistration, TopicImage,
-    is_internal_topic,
+    DEFAULT_REPLICATION_FACTOR, Image, METADATA_TOPIC, METADATA_TOPIC_ID, MIRROR_FEATURE,
+    PartitionRegistration, SCHEMAS_TOPIC, TopicImage, is_internal_topic,
 };
 use ottla_protocol::messages::ottla_mirror::{SourcePartition, SourceTopic};
 use ottla_protocol::records::metadata::{
@@ -169,7 +169,7 @@ impl Planner<'_> {
             }
             records.extend((next != **current).then(|| restate(topic.id, *index, next)));
         }
-        let (first, factor) = (topic.partition_count(), topic.replication_factor() as i32);
+        let (first, factor) = (topic.partition_count(), ReplicaCount::like(topic));
         records.extend(self.add_partitions(source, topic.id, first, factor, &mirror)?);
         Ok(records)
     }
@@ -217,9 +217,12 @@ impl Planner<'_> {
         // An earlier copy with the same id may still have its folder in the bucket.
         let folder_id = self.placer.random.uuid();
         let mirror = self.closed_mirror(self.image.end_offset);
-        let factor = match source.replication_factor {
-            ..=0 => self.cx.inputs.default_replication_factor,
-            factor => factor,
+        let requested = Some(source.replication_factor).filter(|it| *it > 0);
+        let factor = match requested
+            .or_else(|| self.cx.inputs.chosen_replication_factor(self.image))
+        {
+            Some(factor) => ReplicaCount::Exactly(factor),
+            None => ReplicaCount::UpTo(source.source_replica_count.max(DEFAULT_REPLICATION_FACTOR)),
         };
         let topic = TopicRecord { name: source.name.clone(), topic_id: id.0, folder_id };
         let mut records = vec![topic.into()];
@@ -232,7 +235,7 @@ impl Planner<'_> {
         source: &SourceTopic,
         id: TopicId,
         first: i32,
-        factor: i32,
+        factor: ReplicaCount,
         mirror: &PartitionMirror,
     ) -> Records {
         let added = source.partitions.get(first as usize..).unwrap_or_default();
@@ -257,6 +260,14 @@ impl Planner<'_> {
         let topic = self.image.topics().by_id(TopicId(source.topic_id));
         let topic = topic.ok_or(ControllerError::UnknownTopicId)?;
         let mut records = Vec::new();
+        // The source may have given out ids that never arrived. A sample's source goes on without it.
+        let may_lack_schemas = self.request.change == MirrorChange::FailOver
+            && *topic.name == *SCHEMAS_TOPIC
+            && topic.mirror().is_some_and(|it| it.is_closed() && !it.is_sample);
+        if may_lack_schemas {
+            records
+                .extend(self.image.schema_id_gap_records().into_iter().map(MetadataRecord::from));
+        }
         for (index, current) in topic.partitions.iter().rev().filter(|it| it.1.is_closed()) {
             let mut next = PartitionRegistration::clone(current);
             next.leader_epoch.0 += 1;

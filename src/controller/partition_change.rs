@@ -12,12 +12,24 @@ const LEADER_UNCHANGED: i32 = -2;
 const NO_LEADER: i32 = -1;
 /// The value of `PartitionChangeRecord.LeaderRecoveryState` that keeps the current state.
 const RECOVERY_UNCHANGED: i8 = -1;
+const WANTED_UNCHANGED: i16 = -1;
 
 /// The replicas after any reassignment.
 pub(super) fn target_of(partition: &PartitionRegistration) -> Vec<BrokerId> {
     let mut staying = partition.replicas.clone();
     staying.retain(|id| !partition.removing_replicas.contains(id));
     staying
+}
+
+/// Whether the removed replicas can go, because the added ones are in sync. If the partition shrinks,
+/// all that stay must be, or it could fall below `min.insync.replicas`.
+pub(super) fn is_reassignment_ready(partition: &PartitionRegistration) -> bool {
+    let PartitionRegistration { isr, adding_replicas, removing_replicas, .. } = partition;
+    let is_in_sync = |ids: &[BrokerId]| ids.iter().all(|id| isr.contains(id));
+    match adding_replicas.len() < removing_replicas.len() {
+        true => is_in_sync(&target_of(partition)),
+        false => !adding_replicas.is_empty() && is_in_sync(adding_replicas),
+    }
 }
 
 /// The record is the difference of `target` from `current`.
@@ -41,7 +53,9 @@ impl<'a> PartitionChangeBuilder<'a> {
         }
         target.elr.retain(|id| *id != leader);
         target.last_known_elr.clear();
-        target.leader = Some(leader);
+        if target.leader.replace(leader) != Some(leader) {
+            target.successors.clear();
+        }
     }
 
     /// Elects a replica that may lack committed records. Its log is the truth from now on, so no
@@ -81,7 +95,9 @@ impl<'a> PartitionChangeBuilder<'a> {
             false => new_directory(*id),
         };
         target.directories = replicas.iter().map(directory).collect();
-        for members in [&mut target.isr, &mut target.elr, &mut target.last_known_elr] {
+        for members in
+            [&mut target.isr, &mut target.elr, &mut target.last_known_elr, &mut target.successors]
+        {
             members.retain(|id| replicas.contains(id));
         }
         target.replicas = replicas;
@@ -92,18 +108,6 @@ impl<'a> PartitionChangeBuilder<'a> {
         target.directories.resize(target.replicas.len(), Uuid::nil());
         if let Some(position) = target.replicas.iter().position(|id| *id == broker) {
             target.directories[position] = directory;
-        }
-    }
-
-    /// Drops the removed replicas once the added ones are in sync. If the partition shrinks, all
-    /// that stay must be, or it could fall below `min.insync.replicas`.
-    pub fn complete_reassignment_if_ready(&mut self) {
-        let PartitionRegistration { isr, adding_replicas, removing_replicas, .. } = &self.target;
-        let staying = target_of(&self.target);
-        let is_shrinking = adding_replicas.len() < removing_replicas.len();
-        let awaited = if is_shrinking { &staying } else { adding_replicas };
-        if self.target.is_reassigning() && awaited.iter().all(|id| isr.contains(id)) {
-            self.end_reassignment(staying);
         }
     }
 
@@ -146,6 +150,11 @@ impl<'a> PartitionChangeBuilder<'a> {
                 .then(|| target.directories.clone()),
             eligible_leader_replicas: changed(|it| &it.elr),
             last_known_elr: changed(|it| &it.last_known_elr),
+            wanted_replicas: match target.wanted_replicas {
+                count if count == current.wanted_replicas => WANTED_UNCHANGED,
+                count => count,
+            },
+            successors: target.successors.iter().map(|id| id.0).collect(),
         }
     }
 }

@@ -10,8 +10,40 @@ use super::error::{PlacementError, ReplicaAssignmentError};
 use super::log_reports::EPOCH_MARGIN;
 use ottla_base::common::{BrokerId, LeaderEpoch, TopicId};
 use ottla_base::env::Random;
-use ottla_metadata::{BrokerRegistration, Image, PartitionRegistration};
+use ottla_metadata::{
+    BrokerRegistration, DEFAULT_REPLICATION_FACTOR, Image, PartitionRegistration, TopicImage,
+};
 use ottla_protocol::records::metadata::MetadataRecord;
+
+/// How many replicas new partitions get.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum ReplicaCount {
+    Exactly(i32),
+    /// As many of these as there are brokers, and the rest when more join.
+    UpTo(i16),
+}
+
+impl ReplicaCount {
+    /// For a topic that is created with the `chosen` number, if anybody has chosen one.
+    pub fn of_new(chosen: Option<i32>) -> Self {
+        chosen.map_or(Self::UpTo(DEFAULT_REPLICATION_FACTOR), Self::Exactly)
+    }
+
+    /// For partitions that are added to `topic`.
+    pub fn like(topic: &TopicImage) -> Self {
+        match topic.wanted_replicas() {
+            0 => Self::Exactly(topic.replication_factor() as i32),
+            wanted => Self::UpTo(wanted),
+        }
+    }
+}
+
+/// The replicas of new partitions.
+pub(super) struct Placement {
+    pub partitions: Vec<Vec<BrokerId>>,
+    /// See [`PartitionRegistration::wanted_replicas`].
+    pub wanted_replicas: i16,
+}
 
 pub(super) struct ReplicaPlacer<'a> {
     image: &'a Image,
@@ -24,7 +56,7 @@ impl<'a> ReplicaPlacer<'a> {
         Self { image, dead_brokers: &soft.dead_brokers, random: Random::seeded(seed) }
     }
 
-    /// Returns `count` lists of `replication_factor` brokers, for the partitions numbered from `start`.
+    /// Places `count` partitions, which are numbered from `start`.
     ///
     /// Replicas are spread over racks first, then over the brokers of each rack. The leader (the first
     /// replica) rotates. A fenced broker is used only when its rack has no other left, and never as the
@@ -34,10 +66,9 @@ impl<'a> ReplicaPlacer<'a> {
         &self,
         start: i32,
         count: i32,
-        replication_factor: i32,
-    ) -> Result<Vec<Vec<BrokerId>>, PlacementError> {
+        replicas: ReplicaCount,
+    ) -> Result<Placement, PlacementError> {
         let Self { image, dead_brokers, random } = self;
-        let requested = replication_factor;
         let marks = image.node_marks();
         let is_usable = |broker: &&Arc<BrokerRegistration>| {
             !broker.is_cordoned()
@@ -45,6 +76,11 @@ impl<'a> ReplicaPlacer<'a> {
                 && (broker.is_fenced || !broker.in_controlled_shutdown)
         };
         let mut usable: Vec<_> = image.brokers().filter(is_usable).collect();
+        let (requested, wanted_replicas) = match replicas {
+            ReplicaCount::Exactly(requested) => (requested, 0),
+            ReplicaCount::UpTo(wanted) if !image.has_replication() => (1, wanted),
+            ReplicaCount::UpTo(wanted) => ((usable.len() as i32).clamp(1, wanted.into()), wanted),
+        };
         let replica_count = match usize::try_from(requested) {
             Ok(replica_count) if replica_count > 0 => replica_count,
             _ => return Err(PlacementError::NotPositive),
@@ -68,9 +104,9 @@ impl<'a> ReplicaPlacer<'a> {
             true => RackList::from_brokers(&usable, |it| it.is_fenced, random),
             false => RackList::from_brokers(&usable, is_resting, random),
         };
-        Ok((start..start + count)
-            .map(|partition| racks.place_partition(partition as usize, replica_count))
-            .collect())
+        let partitions = (start..start + count)
+            .map(|index| racks.place_partition(index as usize, replica_count));
+        Ok(Placement { partitions: partitions.collect(), wanted_replicas })
     }
 }
 
@@ -191,7 +227,7 @@ pub(super) fn new_partition_records(
     image: &Image,
     topic: TopicId,
     start: i32,
-    partitions: Vec<Vec<BrokerId>>,
+    placement: Placement,
     epoch_min: LeaderEpoch,
 ) -> Result<Vec<MetadataRecord>, PlacementError> {
     // A recovery may have lost these partitions of the topic, and a broker may still have their logs.
@@ -201,6 +237,7 @@ pub(super) fn new_partition_records(
     let leader_epoch = first.map_or(0, |it| it.leader_epoch.0.saturating_add(EPOCH_MARGIN));
     let leader_epoch = LeaderEpoch(leader_epoch).max(epoch_min);
     let marks = image.node_marks();
+    let Placement { partitions, wanted_replicas } = placement;
     let mut records = Vec::with_capacity(partitions.len());
     for (index, replicas) in (start..).zip(partitions) {
         let isr: Vec<_> = replicas.iter().copied().filter(|id| is_active(image, *id)).collect();
@@ -208,6 +245,8 @@ pub(super) fn new_partition_records(
         let leader = *leader.ok_or(PlacementError::NoneActive(replicas.len() as i32))?;
         let partition = PartitionRegistration {
             directories: replicas.iter().map(|id| default_directory(image, *id)).collect(),
+            wanted_replicas,
+            awaits_second_replica: isr.len() == 1 && replicas.len() > 1,
             replicas,
             isr,
             leader: Some(leader),

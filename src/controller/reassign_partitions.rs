@@ -7,7 +7,7 @@ use super::error::{
     ControllerError, PartitionRequestError, PlacementError, ReplicaAssignmentError, SizeLimitError,
 };
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
-use super::partition_change::PartitionChangeBuilder;
+use super::partition_change::{PartitionChangeBuilder, target_of};
 use super::placement::{default_directory, validate_manual_assignment};
 use super::request::{PartitionResults, ReassignPartitionsParams, Reassignment};
 use ottla_base::common::{BrokerId, TopicName};
@@ -70,6 +70,10 @@ impl ReassignPartitionsParams {
             Some(replicas) => self.start(image, &mut change, replicas)?,
             None => cancel(&election, &mut change, topic, index)?,
         }
+        // Whoever takes replicas away, or calls their addition off, has chosen their number.
+        if target_of(&change.target).len() < target_of(partition).len() {
+            change.target.wanted_replicas = 0;
+        }
         election.finish_reassignment(&mut change, topic);
         Ok(change.build().map(Into::into))
     }
@@ -125,6 +129,12 @@ pub(super) fn cancel(
     let has_all_records = original.iter().any(|id| current.isr.contains(id));
     if original.is_empty() || !(has_all_records || election.allows_unclean_election(topic)) {
         return Err(ReplicaAssignmentError::UncleanRevert(topic.name.clone(), index).into());
+    }
+    // A leader that was being added hands over like any other that is removed.
+    let removes_leader = current.leader.is_some_and(|id| !original.contains(&id));
+    if removes_leader && original.iter().all(|id| current.isr.contains(id)) {
+        set_target(election.image, change, &original);
+        return Ok(());
     }
     // The election cannot tell any more that the replicas with the uploaded records have left.
     change.target.is_recovering |= !has_all_records && election.image.may_be_uploaded(&topic.name);

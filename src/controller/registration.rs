@@ -11,6 +11,7 @@ use super::error::{
     BrokerRequestError, ControllerError, InvalidRequestError, OldReleaseError, RegistrationError,
 };
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
+use super::min_isr;
 use super::placement::is_active;
 use super::request::{
     RegisterBrokerParams, RegisterBrokerResult, RegisterControllerParams,
@@ -109,6 +110,7 @@ impl ControllerRequest for RegisterBrokerParams {
         if !changes.is_empty() {
             soft.returns.note_brokers(image, &after, cx);
             changes.insert(0, record);
+            changes.extend(min_isr::pending_records(&after, cx));
             // A replicated partition that has lost its leader here may be able to elect it again.
             soft.is_unsettled |= image.has_replication();
             return ControllerResult { records: changes, response };
@@ -121,6 +123,7 @@ impl ControllerRequest for RegisterBrokerParams {
         if previous.is_none() {
             records.extend(enable_replication(&after));
         }
+        records.extend(min_isr::pending_records(&after, cx));
         ControllerResult { records, response }
     }
 
@@ -320,7 +323,7 @@ impl ControllerRequest for RegisterControllerParams {
         &self,
         image: &Image,
         _soft: &mut ControllerSoftState,
-        _cx: &ControllerContext<'_>,
+        cx: &ControllerContext<'_>,
     ) -> ControllerResult<Self::Response> {
         if !supports_controller_registration(image) {
             return ControllerResult::from_error(BrokerRequestError::MetadataVersionTooOld(
@@ -351,7 +354,7 @@ impl ControllerRequest for RegisterControllerParams {
         if previous.is_some_and(|previous| **previous == controller) {
             return ControllerResult::without_records(Ok(()));
         }
-        ControllerResult { records: vec![controller.to_record().into()], response: Ok(()) }
+        change_controller(image, controller.to_record().into(), cx)
     }
 }
 
@@ -376,6 +379,18 @@ impl ControllerRequest for UnregisterControllerParams {
             return ControllerResult::from_error(BrokerRequestError::UnknownController(self.id));
         }
         let record = UnregisterControllerRecord { controller_id: self.id.0 };
-        ControllerResult { records: vec![record.into()], response: Ok(()) }
+        change_controller(image, record.into(), cx)
     }
+}
+
+fn change_controller(
+    image: &Image,
+    record: MetadataRecord,
+    cx: &ControllerContext<'_>,
+) -> ControllerResult<Result<(), ControllerError>> {
+    let mut after = image.clone();
+    after.apply_record(&record);
+    let mut records = vec![record];
+    records.extend(min_isr::pending_records(&after, cx));
+    ControllerResult { records, response: Ok(()) }
 }

@@ -368,6 +368,8 @@ pub struct IsrChange {
     /// Each member with the broker epoch that it must still have, or -1 for any.
     pub isr: Vec<(BrokerId, i64)>,
     pub is_recovering: bool,
+    /// Ends a handover, instead of changing the ISR. A leader that names itself stays.
+    pub next_leader: Option<BrokerId>,
 }
 
 /// A partition after a change of its ISR.
@@ -386,8 +388,8 @@ pub struct ElectLeadersParams {
     pub election_type: i8,
     /// `None` stands for all partitions that need the election.
     pub topics: Option<Vec<(TopicName, Vec<i32>)>>,
-    /// Whether an unclean election is put off while a broker that is up has not reported its log.
-    pub waits_for_logs: bool,
+    /// Whether there is time for a handover, or for a broker that is up to report its log.
+    pub may_wait: bool,
     /// The partitions that earlier rounds of this request have elected a leader for.
     pub elected: BTreeSet<(TopicId, i32)>,
 }

@@ -9,7 +9,7 @@ use std::sync::Mutex;
 use super::brokers::ControllerSoftState;
 use super::error::ControllerError;
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
-use super::placement::{self, ReplicaPlacer};
+use super::placement::{self, ReplicaCount, ReplicaPlacer};
 use ottla_base::common::{IntoBTree, LeaderEpoch, TopicId, TopicName, lock};
 use ottla_metadata::{ConfigResourceType, Configs, Image, PartitionRegistration, TopicImage};
 use ottla_protocol::records::metadata::{
@@ -159,7 +159,8 @@ impl RestoredTopic {
         }
         let count = live.map_or(0, |topic| topic.partition_count());
         if count < self.partitions {
-            let factor = live.map_or(self.replication_factor, |it| it.replication_factor() as i32);
+            let factor = ReplicaCount::Exactly(self.replication_factor);
+            let factor = live.map_or(factor, |it| ReplicaCount::like(it));
             let added = self.partitions - count;
             let replicas = placer.place(count, added, factor)?;
             records.extend(placement::new_partition_records(
@@ -183,6 +184,7 @@ impl RestoredTopic {
                 resource_name: self.name.clone(),
                 name: key.as_str().into(),
                 value: self.configs.get(key).map(|value| value.as_str().into()),
+                ..Default::default()
             })
         }));
     }

@@ -5,15 +5,17 @@
 
 use indexmap::IndexMap;
 
-use super::bootstrap::{ELR_FEATURE, KRAFT_FEATURE, METADATA_FEATURE, MIN_ISR, min_isr_record};
+use super::bootstrap::{ELR_FEATURE, KRAFT_FEATURE, METADATA_FEATURE};
 use super::brokers::ControllerSoftState;
 use super::error::{ControllerError, FeatureLevelError, FeatureUpdateError};
 use super::machine::{ControllerContext, ControllerRequest, ControllerResult};
+use super::min_isr;
 use super::registration::supports_controller_registration;
 use super::request::{FeatureUpdate, UpdateFeaturesParams};
 use ottla_base::common::BrokerId;
 use ottla_metadata::{
-    AUTOMATIC_FEATURES, ConfigResourceType, FeatureRange, Image, REPLICATION_FEATURE,
+    AUTOMATIC_FEATURES, ConfigResourceType, FeatureRange, Image, MIN_ISR_KEY, MinIsrOrigin,
+    REPLICATION_FEATURE,
 };
 use ottla_protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
@@ -185,16 +187,16 @@ fn invalid_level(feature: &str, level: i16, reason: FeatureLevelError) -> Featur
 /// static one.
 fn unify_min_isr(image: &Image, cx: &ControllerContext<'_>) -> Vec<MetadataRecord> {
     let with_min_isr = image.all_configs().filter(|(resource, overrides)| {
-        resource.kind == ConfigResourceType::Broker && overrides.contains_key(MIN_ISR)
+        resource.kind == ConfigResourceType::Broker && overrides.contains_key(MIN_ISR_KEY)
     });
     let (cluster, brokers): (Vec<_>, Vec<_>) =
         with_min_isr.map(|(resource, _)| &*resource.name).partition(|name| name.is_empty());
     let mut records = Vec::new();
     if cluster.is_empty() {
         // An empty image has no dynamic values, so this yields the static one.
-        let static_value = cx.inputs.rules.min_insync_replicas(&Image::default(), None);
-        records.push(min_isr_record("", Some(static_value.to_string())));
+        let static_value = cx.inputs.rules.min_insync_replicas(&Image::default());
+        records.push(min_isr::derived_record(static_value as i32, MinIsrOrigin::Files));
     }
-    records.extend(brokers.into_iter().map(|name| min_isr_record(name, None)));
+    records.extend(brokers.into_iter().map(min_isr::removal_record));
     records
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use super::defaults::{MIN_ISR_KEY, MinIsrOrigin};
 use super::image::{
     BrokerRegistration, ConfigResource, ConfigResourceType, ControllerRegistration, FeatureRange,
     Image, PartitionRegistration, TopicImage,
@@ -84,7 +85,9 @@ impl Image {
                 self.producer_ids = Some(record.clone().with_skipped(skipped));
             }
             MetadataRecord::RemoteState(record) => self.remote.apply(record),
-            MetadataRecord::NoOp(_) => {}
+            MetadataRecord::NoOp(record) => {
+                record.deleted_topic_ids.iter().for_each(|id| self.note_deletion(TopicId(*id)));
+            }
             MetadataRecord::ClearElr(record) => self.clear_elr(&record.topic_name),
             MetadataRecord::AccessControlEntry(_)
             | MetadataRecord::RemoveAccessControlEntry(_)
@@ -169,6 +172,7 @@ impl Image {
         ottla_base::invariant!(topic.is_some(), "cannot remove unknown topic {id}");
         let Some(topic) = topic else { return };
         self.topics.ids_by_name.remove(&topic.name);
+        self.note_deletion(id);
         self.configs.remove(&ConfigResource::topic(topic.name.clone()));
         if self.remote.generation > 0 {
             self.remote.deleted_topics.insert(topic.folder_id);
@@ -180,6 +184,9 @@ impl Image {
         ottla_base::invariant!(kind.is_some(), "unknown kind of resource {}", record.resource_type);
         let Some(kind) = kind else { return };
         let resource = ConfigResource { kind, name: record.resource_name.clone() };
+        if *record.name == *MIN_ISR_KEY && resource == ConfigResource::all_brokers() {
+            self.min_isr_origin = MinIsrOrigin::from_number(record.origin);
+        }
         // With a second reference to the map, each record would copy all of its keys.
         let mut configs = self.configs.remove(&resource).unwrap_or_default();
         let entries = Arc::make_mut(&mut configs);
@@ -261,6 +268,9 @@ fn partition_from_record(record: &records::PartitionRecord) -> PartitionRegistra
         mirror: record.mirror.first().cloned().map(Arc::new),
         restore_point: record.restore_point.first().copied().map(Arc::new),
         unclean_epoch: LeaderEpoch(record.unclean_epoch),
+        wanted_replicas: record.wanted_replicas,
+        awaits_second_replica: record.awaits_second_replica,
+        successors: to_broker_ids(&record.successors),
     };
     // Version 0 records have no directories.
     partition.directories.resize(partition.replicas.len(), Uuid::nil());
@@ -298,6 +308,11 @@ fn apply_partition_change(
     if record.leader_recovery_state != -1 {
         partition.is_recovering = record.leader_recovery_state == 1;
     }
+    if record.wanted_replicas != -1 {
+        partition.wanted_replicas = record.wanted_replicas;
+    }
+    partition.awaits_second_replica &= partition.isr.len() < 2;
+    partition.successors = to_broker_ids(&record.successors);
     partition.partition_epoch += 1;
 }
 

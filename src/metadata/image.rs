@@ -3,9 +3,10 @@
 
 use std::sync::Arc;
 
-use imbl::OrdMap;
+use imbl::{OrdMap, Vector};
 use uuid::Uuid;
 
+use super::defaults::MinIsrOrigin;
 use super::remote::RemoteImage;
 use super::security::SecurityImage;
 use ottla_base::common::{BrokerId, LeaderEpoch, Offset, TopicId, TopicName};
@@ -25,6 +26,9 @@ pub struct Image {
     pub(super) controllers: OrdMap<BrokerId, Arc<ControllerRegistration>>,
     pub(super) topics: TopicsImage,
     pub(super) configs: OrdMap<ConfigResource, Arc<Configs>>,
+    pub(super) min_isr_origin: MinIsrOrigin,
+    /// The ids of deleted topics, oldest first.
+    pub(super) deleted_ids: Vector<TopicId>,
     pub(super) features: OrdMap<Arc<str>, i16>,
     pub(super) producer_ids: Option<ProducerIdsRecord>,
     pub(super) security: SecurityImage,
@@ -127,6 +131,13 @@ pub struct PartitionRegistration {
     /// The last epoch whose leader came from outside the ISR and the ELR, or 0. A replica may have
     /// committed records of earlier epochs that the partition has lost.
     pub unclean_epoch: LeaderEpoch,
+    /// The partition gains replicas up to this number as brokers join. It is 0 if somebody has
+    /// chosen their number.
+    pub wanted_replicas: i16,
+    /// The partition was created while only its leader was up, and no other replica has joined yet.
+    pub awaits_second_replica: bool,
+    /// The replicas of which the leader is to hand over to one, in order of preference (D59).
+    pub successors: Vec<BrokerId>,
 }
 
 impl PartitionRegistration {
@@ -398,6 +409,11 @@ impl TopicImage {
     /// The replica count of partition 0, which Kafka reports as the topic's replication factor.
     pub fn replication_factor(&self) -> usize {
         self.partitions.get(&0).map_or(0, |partition| partition.replicas.len())
+    }
+
+    /// See [`PartitionRegistration::wanted_replicas`]. Added partitions get that of the first.
+    pub fn wanted_replicas(&self) -> i16 {
+        self.partitions.get(&0).map_or(0, |partition| partition.wanted_replicas)
     }
 
     /// The mirror of the first partition, which is closed first and opened last.

@@ -5,6 +5,8 @@
 //! - `apply.rs`: how each metadata record changes an image.
 //! - `record.rs`: the reverse conversion, from an image to snapshot records, and record encoding.
 //! - `security.rs`: all of the above for ACLs, SCRAM credentials, delegation tokens and quotas.
+//! - `defaults.rs`: the replicas and the minimum ISR where nobody has set them.
+//! - `deleted_topics.rs`: the ids of the topics that were deleted last.
 //! - `delta.rs`: [`MetadataDelta`], the difference between two images.
 //! - `log_report.rs`: the [`LogReport`] of a replica, on which elections depend.
 //! - `release.rs`: the [`Release`] that a node runs, and the oldest that may run beside this one.
@@ -20,6 +22,8 @@
 //! subscribers) do not belong here.
 
 mod apply;
+mod defaults;
+mod deleted_topics;
 mod delta;
 mod image;
 mod log_report;
@@ -36,6 +40,9 @@ mod spare_replicas;
 #[cfg(test)]
 mod tests;
 
+pub use defaults::{
+    DEFAULT_MIN_ISR, DEFAULT_REPLICATION_FACTOR, MIN_ISR_KEY, MinIsrOrigin, StatedSetting,
+};
 pub use delta::{MetadataDelta, PartitionChange};
 pub use image::{
     AUTOMATIC_FEATURES, BACKUP_FEATURE, BrokerRegistration, ConfigResource, ConfigResourceType,
@@ -49,5 +56,5 @@ pub use node_marks::{MAINTENANCE_KEY, MARK_KEYS, NodeMarks, RETIRED_KEY, parse_n
 pub use publisher::{MetadataSubscriber, PublishError, Publisher};
 pub use release::{PREVIOUS_RELEASE, RELEASE_FEATURE, Release};
 pub use remote::{READ_ONLY_GENERATION, REMOTE_STORAGE_KEY, folder_id_of};
-pub use schema_ids::HIGHEST_SCHEMA_ID_KEY;
+pub use schema_ids::{HIGHEST_SCHEMA_ID_KEY, SCHEMA_ID_GAP};
 pub use security::{acl_record, credential_record, is_understood, quota_record, token_record};

@@ -1,9 +1,10 @@
 //! Converts an image to snapshot records.
 
 use super::apply::NO_LEADER;
+use super::defaults::{MIN_ISR_KEY, MinIsrOrigin};
 use super::image::{
-    BrokerRegistration, ControllerRegistration, FeatureRange, Image, PartitionRegistration,
-    TopicImage,
+    BrokerRegistration, ConfigResource, ControllerRegistration, FeatureRange, Image,
+    PartitionRegistration, TopicImage,
 };
 use ottla_base::common::BrokerId;
 use ottla_protocol::records::metadata as records;
@@ -15,7 +16,7 @@ const METADATA_VERSION: &str = "metadata.version";
 impl Image {
     /// Returns records that rebuild this image, except for `end_offset`, from an empty one. The
     /// order is features (`metadata.version` first), brokers, controllers, topics with their
-    /// partitions, configs, producer ids, [`Self::security_records`], the remote state.
+    /// partitions, configs, deleted topics, producer ids, [`Self::security_records`], the remote state.
     pub fn to_records(&self) -> impl Iterator<Item = MetadataRecord> {
         let level = |(name, level): (&std::sync::Arc<str>, i16)| {
             MetadataRecord::FeatureLevel(records::FeatureLevelRecord {
@@ -29,18 +30,22 @@ impl Image {
             self.brokers().map(|broker| MetadataRecord::RegisterBroker(broker.to_record()));
         let nodes = brokers.chain(self.controllers().map(|node| node.to_record().into()));
         let topics = self.topics().iter().flat_map(|topic| topic.to_records());
-        let configs = self.all_configs().flat_map(|(resource, entries)| {
-            entries.iter().map(|(name, value)| {
+        let configs = self.all_configs().flat_map(move |(resource, entries)| {
+            entries.iter().map(move |(name, value)| {
+                let has_origin = name == MIN_ISR_KEY && *resource == ConfigResource::all_brokers();
+                let origin = if has_origin { self.min_isr_origin } else { MinIsrOrigin::Unknown };
                 MetadataRecord::Config(records::ConfigRecord {
                     resource_type: resource.kind as i8,
                     resource_name: resource.name.clone(),
                     name: name.as_str().into(),
                     value: Some(value.as_str().into()),
+                    origin: origin as i8,
                 })
             })
         });
         let producer_ids = self.producer_ids.clone().map(MetadataRecord::ProducerIds);
         let records = first.chain(others).chain(nodes).chain(topics).chain(configs);
+        let records = records.chain(self.deletion_records());
         records.chain(producer_ids).chain(self.security_records()).chain(self.remote.to_records())
     }
 }
@@ -111,6 +116,9 @@ impl PartitionRegistration {
             mirror: Vec::from_iter(self.mirror.as_deref().cloned()),
             restore_point: Vec::from_iter(self.restore_point.as_deref().copied()),
             unclean_epoch: self.unclean_epoch.0,
+            wanted_replicas: self.wanted_replicas,
+            awaits_second_replica: self.awaits_second_replica,
+            successors: to_raw_ids(&self.successors),
         }
     }
 }

@@ -8,10 +8,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::{ConfigResource, ConfigResourceType, Image, SCHEMAS_TOPIC};
+use ottla_base::common::IntoBTree;
 use ottla_protocol::records::metadata::ConfigRecord;
 
 const KIND: ConfigResourceType = ConfigResourceType::BrokerLogger;
 pub const HIGHEST_SCHEMA_ID_KEY: &str = "ottla.highest.schema.id";
+/// After a loss, this many ids are skipped. Clients may have cached some that were lost.
+pub const SCHEMA_ID_GAP: i32 = 1_000;
 /// Entries are never removed, so only this many contexts get one of their own.
 const CONTEXTS_MAX: usize = 1000;
 /// The entry that all further contexts share. Their ids have gaps.
@@ -38,6 +41,16 @@ impl Image {
         self.configs_of(KIND).next().map(|_| SCHEMAS_TOPIC)
     }
 
+    /// The records that make a [`SCHEMA_ID_GAP`] in every context, also in those that are unknown.
+    pub fn schema_id_gap_records(&self) -> Vec<ConfigRecord> {
+        let mut ids = self.highest_schema_ids().into_btree_map();
+        ids.entry(OTHER_CONTEXTS.into()).or_default();
+        let skip = |(entry, id): (_, i32)| {
+            highest_schema_id_record(entry, id.saturating_add(SCHEMA_ID_GAP))
+        };
+        ids.into_iter().map(skip).collect()
+    }
+
     /// The records after which no context has a lower id than in `ids`.
     pub fn schema_id_records(&self, ids: &BTreeMap<Arc<str>, i32>) -> Vec<ConfigRecord> {
         let has_room = LazyCell::new(|| self.configs_of(KIND).nth(CONTEXTS_MAX - 1).is_none());
@@ -58,5 +71,6 @@ fn highest_schema_id_record(context: Arc<str>, id: i32) -> ConfigRecord {
         resource_name: context,
         name: HIGHEST_SCHEMA_ID_KEY.into(),
         value: Some(id.to_string().into()),
+        ..Default::default()
     }
 }

@@ -4,12 +4,6 @@ use crate::image::Image;
 use ottla_base::common::BrokerId;
 
 impl Image {
-    /// The topic's own `min.insync.replicas`, or else `default`.
-    pub fn min_isr(&self, topic: &str, default: usize) -> usize {
-        let own = self.topic_configs(topic).and_then(|it| it.get("min.insync.replicas"));
-        own.and_then(|it| it.trim().parse().ok()).unwrap_or(default)
-    }
-
     /// How many partitions have no spare replica in sync while that of `broker` lags. Those that never have
     /// one do not count, and neither do those without a leader, which no replica can catch up with.
     /// `lost_leaders` have dropped the broker from their ISRs, although its image may not show that.
@@ -27,7 +21,7 @@ impl Image {
         let awaiting = lagging.filter(|(topic, _, it)| {
             let factor = it.replicas.len() - it.adding_replicas.len();
             let others = it.isr.iter().filter(|id| **id != broker).count();
-            (others..factor).contains(&self.min_isr(&topic.name, default_min_isr))
+            (others..factor).contains(&self.min_isr(&topic.name, it, default_min_isr))
         });
         awaiting.count()
     }

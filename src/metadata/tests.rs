@@ -89,6 +89,7 @@ pub(crate) fn config(
         resource_name: name.into(),
         name: key.into(),
         value: value.map(Into::into),
+        ..Default::default()
     })
 }
 
@@ -456,6 +457,7 @@ fn a_resources_configs_are_copied_once_for_any_number_of_records() {
             resource_name: "".into(),
             name: key.into(),
             value: Some("1".into()),
+            ..Default::default()
         }));
         Arc::as_ptr(image.configs(&resource).unwrap())
     };

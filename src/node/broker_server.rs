@@ -26,7 +26,7 @@ use ottla_broker::Broker;
 use ottla_broker::activity::Activity;
 use ottla_cluster::{BrokerLifecycle, HealthReporter, LogReporter, ReplicaFetchers, StartMode};
 use ottla_controller::{RegisterBrokerParams, supported_features};
-use ottla_metadata::{Endpoint, Image, MetadataDelta};
+use ottla_metadata::{Endpoint, Image, MetadataDelta, Publisher};
 use ottla_replica::{LogCleaner, RemoteStorage, RemoteStorageParams, Replicas, ReplicasConfig};
 use ottla_security::Authorizer;
 use ottla_security::client_metrics::ClientMetrics;
@@ -87,11 +87,10 @@ impl BrokerServer {
         crate::testing::observe(&link.cluster_id, metrics, &link.applied_metadata, None);
         security.mark_caught_up();
         Box::pin(remote::wait_for_bucket(context, &link)).await?;
-        metadata_dir::check_acls_are_enforced(&link.committed_metadata.image(), config)?;
-        let authorizer = authorizer::for_broker(context, &link.committed_metadata);
-        let quotas = client_quotas::for_broker(context, &link.committed_metadata);
-        let rates = context.connection_rates.clone();
-        link.committed_metadata.subscribe(client_quotas::track_addresses(rates, env.clone()));
+        let committed = &link.committed_metadata;
+        metadata_dir::check_acls_are_enforced(&committed.image(), config)?;
+        let authorizer = authorizer::for_broker(context, committed);
+        let quotas = track_quotas(context, committed);
         apply_stored_settings(context, &link.applied_metadata.image());
         watch_reachability(context, &link, &registration.endpoints);
         let (replicas, epoch) =
@@ -128,7 +127,6 @@ impl BrokerServer {
         let (interval, authorizer) =
             (config.node.broker_heartbeat_interval, authorizer.map(|it| it as _));
         let lifecycle = Arc::new(BrokerLifecycle::new(link.client.clone(), *id, epoch, interval));
-        let committed = &link.committed_metadata;
         Ok(Self {
             health: HealthReporter::new(&lifecycle, &broker.replicas, &fetchers, committed),
             lifecycle,
@@ -198,6 +196,9 @@ impl BrokerServer {
             });
         self.socket_server.open(listeners)?;
         keep(env.tasks.spawn_essential(self.lifecycle.clone().run(self.start_mode)));
+        let (leaders, timeout) =
+            (replicas.isr_manager.clone(), self.context.config.node.broker_session_timeout);
+        keep(env.tasks.spawn_control(self.lifecycle.clone().watch_pauses(leaders, timeout)));
         self.lifecycle.wait_until_unfenced().await;
         if let Some(storage) = replicas.reader.remote.get()
             && self.context.config.remote.starts_from_bucket()
@@ -233,7 +234,7 @@ impl BrokerServer {
             tokio::select! {
                 biased;
                 () = broker.replicas.isr_manager.clone().run(lag_max, reporter) => {}
-                () = broker.clone().grow_internal_topics() => {}
+                () = broker.clone().grow_topics() => {}
             }
         }
     }
@@ -286,6 +287,13 @@ fn watch_reachability(context: &NodeContext, link: &ControllerLink, endpoints: &
         link.applied_metadata
             .subscribe(membership::watch_reachability(config.clone(), own.clone()));
     }
+}
+
+fn track_quotas(context: &NodeContext, committed: &Publisher) -> Arc<ClientQuotas> {
+    let quotas = client_quotas::for_broker(context, committed);
+    let rates = context.connection_rates.clone();
+    committed.subscribe(client_quotas::track_addresses(rates, context.env.clone()));
+    quotas
 }
 
 fn apply_stored_settings(context: &NodeContext, image: &Image) {

@@ -157,7 +157,6 @@ impl NodeError {
             Self::Bind { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {
                 "ports below 1024 need privileges; give another `--port`"
             }
-            Self::Directory { .. } => "give another `--data-dir`, or make this one writable",
             Self::Quorum(QuorumError::InUse { .. }) => {
                 "another Ottla uses this directory; stop it, or give another `--data-dir`"
             }
@@ -165,7 +164,6 @@ impl NodeError {
                 "if a majority of the other controllers is up, move the files in that directory \
                  away and start again; otherwise restore the node from a backup"
             }
-            Self::Storage(StorageError::LogDir(error)) => storage_hint(error),
             Self::NoController { .. } => {
                 "start the controllers, or correct `controller.quorum.voters` or \
                  `controller.quorum.bootstrap.servers`; the log has the reason if they refuse this node, \
@@ -195,6 +193,22 @@ impl NodeError {
                  to allow everything to everybody, add `--set authorizer.class.name=`"
             }
             Self::NoRemoteUrl => "set it to the cluster's store, on controllers too",
+            Self::MemoryCeiling { .. } => "raise `ottla.memory.max.bytes` or the container's limit",
+            Self::Runtime(source) if source.kind() == io::ErrorKind::WouldBlock => {
+                "raise the limit on processes (`ulimit -u`, `pids.max`) or on memory"
+            }
+            _ => match self.directory_hint() {
+                Some(hint) => hint,
+                None => return failure,
+            },
+        };
+        failure.hint(hint)
+    }
+
+    fn directory_hint(&self) -> Option<&'static str> {
+        Some(match self {
+            Self::Directory { .. } => "give another `--data-dir`, or make this one writable",
+            Self::Storage(StorageError::LogDir(error)) => storage_hint(error),
             Self::NoClusterId { .. } => "restore that file, or set `ottla.cluster.id`",
             Self::DuplicateDirectoryId { .. } => "leave the copy out of `log.dirs`",
             Self::EmptyDirectory { .. } => {
@@ -205,13 +219,8 @@ impl NodeError {
             Self::NoMetadata { .. } | Self::ForeignMetadata { .. } => {
                 "mount its disk, or correct `metadata.log.dir` or `log.dirs`"
             }
-            Self::MemoryCeiling { .. } => "raise `ottla.memory.max.bytes` or the container's limit",
-            Self::Runtime(source) if source.kind() == io::ErrorKind::WouldBlock => {
-                "raise the limit on processes (`ulimit -u`, `pids.max`) or on memory"
-            }
-            _ => return failure,
-        };
-        failure.hint(hint)
+            _ => return None,
+        })
     }
 }
 

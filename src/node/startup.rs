@@ -187,7 +187,6 @@ impl Startup {
     async fn start_broker(self, link: ControllerLink) -> Result<BrokerServer, NodeError> {
         let Self { context, log_dirs, .. } = self;
         context.release_check().check_others(&link.applied_metadata.image(), context.id).await?;
-        topics::share_min_isr(&context.config, &link.client).await?;
         let image = link.applied_metadata.image();
         check_features(&image)?;
         check_remote_url(&context, &image)?;

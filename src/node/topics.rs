@@ -1,13 +1,11 @@
 //! Creates the topics of `--topic` and `OTTLA_TOPICS` during startup.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use super::error::NodeError;
+use crate::TopicSpec;
 use crate::directories::membership;
-use crate::{TopicSpec, settings};
 use ottla_broker::Broker;
-use ottla_cluster::ControllerClient;
 use ottla_config::{BrokerConfig, TopicConfig};
 use ottla_controller::{
     ControllerError, NewTopic, PARTITIONS_MAX, PlacementError, check_topic_name,
@@ -82,26 +80,6 @@ fn batches(topics: &[NewTopic], default_partitions: i32) -> impl Iterator<Item =
     topics.chunks(fitting.max(1) as usize)
 }
 
-/// The cluster's `min.insync.replicas` begins as its first controller's and overrides the brokers'.
-/// A file for ZooKeeper has it only on the brokers, so they raise it while there are no topics.
-pub async fn share_min_isr(
-    config: &BrokerConfig,
-    client: &ControllerClient,
-) -> Result<(), NodeError> {
-    let min_isr = |config: &BrokerConfig| config.topic_defaults.min_insync_replicas;
-    let is_due = |image: Arc<Image>| {
-        image.topics().iter().next().is_none()
-            && min_isr(&settings::with_dynamic(config, &image)) < min_isr(config)
-    };
-    if !config.node.replaces_zookeeper() || !is_due(client.image()) {
-        return Ok(());
-    }
-    let (value, deadline) =
-        (min_isr(config).to_string(), client.clock().deadline_in(CREATION_TIMEOUT));
-    let result = client.set_cluster_default("min.insync.replicas", &value, deadline).await;
-    result.map_err(NodeError::Register)
-}
-
 /// In a file for ZooKeeper, one broker names the topics and all start together. As on a single
 /// node, too many replicas do not stop it.
 async fn fit_to_brokers(broker: &Broker, topics: &mut [NewTopic]) {
@@ -114,9 +92,10 @@ async fn fit_to_brokers(broker: &Broker, topics: &mut [NewTopic]) {
         if topic.partitions == -1 {
             topic.partitions = config.topics.num_partitions;
         }
-        let wanted = match topic.replication_factor {
-            -1 => config.topics.default_replication_factor.try_into().unwrap_or(i16::MAX),
-            factor => factor,
+        let wanted = match (topic.replication_factor, config.own_replication_factor()) {
+            (-1, None) => continue,
+            (-1, Some(factor)) => factor.try_into().unwrap_or(i16::MAX),
+            (factor, _) => factor,
         };
         let enough = async { while count() < wanted && applied.changed().await.is_ok() {} };
         clock.timeout_at(deadline, enough).await;

@@ -5,7 +5,7 @@
 //! and the caller waits only until the disk counts as stalled.
 
 use std::collections::VecDeque;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
@@ -42,6 +42,10 @@ pub struct Disks {
     pub clock: Clock,
     /// The broker is fenced, and cannot learn who leads now.
     pub is_broker_fenced: AtomicBool,
+    pub is_broker_stopping: AtomicBool,
+    /// After this wall time the broker has been paused, and may have lost its leaderships unknowingly.
+    /// Unlike the monotonic clock, the wall clock also counts the time that a machine was suspended.
+    pub awake_until_ms: AtomicI64,
     by_dir: Vec<(Arc<Disk>, Arc<DirectoryJobs>)>,
     /// Stands in for a directory that is missing.
     missing: Arc<Disk>,
@@ -54,6 +58,8 @@ impl Disks {
             tasks: tasks.clone(),
             clock: clock.clone(),
             is_broker_fenced: false.into(),
+            is_broker_stopping: false.into(),
+            awake_until_ms: i64::MAX.into(),
             by_dir,
             missing: Arc::default(),
         })
@@ -62,6 +68,13 @@ impl Disks {
     #[inline]
     pub fn get(&self, dir_index: usize) -> &Arc<Disk> {
         self.by_dir.get(dir_index).map_or(&self.missing, |(disk, _)| disk)
+    }
+
+    /// Whether no other broker is about to take over, as far as this one can know.
+    #[inline]
+    pub fn are_leaderships_certain(&self) -> bool {
+        !self.is_broker_stopping.load(Ordering::Relaxed)
+            && self.clock.wall_ms() <= self.awake_until_ms.load(Ordering::Relaxed)
     }
 
     pub fn count(&self) -> usize {

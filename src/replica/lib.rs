@@ -88,6 +88,6 @@ pub use produce::{
 pub use remote::{RemoteStorage, RemoteStorageParams};
 pub use repair::{RepairFetch, RepairFetchCallback, ReplicaRecords};
 pub use replicas::{Replicas, ReplicasConfig};
-pub use replication::{AlterPartitionCallback, PendingTruncation};
+pub use replication::{AlterPartitionCallback, IsrManager, PendingTruncation};
 pub use restore::{LogRestore, RestoredLog};
 pub use topics::{ReplicaLifecycle, Topic, TopicRef};

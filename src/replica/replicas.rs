@@ -100,7 +100,7 @@ impl Replicas {
         let lifecycle =
             ReplicaLifecycle::new(config.broker_id, &env, &metrics, &topics, &follower, unclaimed);
         let lifecycle = Arc::new(lifecycle.with_schemas_topic(config.schemas_topic));
-        let isr_manager = Arc::new(IsrManager::new(&env.clock, &topics));
+        let isr_manager = lifecycle.isr_manager.clone();
         let clocks = Arc::new(BrokerClocks::new(&env.clock));
         let replicas = Arc::new(Self {
             housekeeper: Arc::new(Housekeeper::new(&env, &topics, &log_dirs, &lifecycle, &clocks)),

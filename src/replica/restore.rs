@@ -178,11 +178,12 @@ impl Replicas {
     }
 
     /// Writes the checkpoints of the directories of `partitions`, and touches no other disk. After a
-    /// failure, housekeeping makes up for it.
-    pub fn store_starts(&self, partitions: &[Arc<Partition>]) {
-        for dir_index in partitions.iter().map(|it| it.dir_index()).into_btree_set() {
-            self.log_dirs.write_checkpoints_in(dir_index);
-        }
+    /// failure, housekeeping makes up for it. Returns the partitions whose start is not stored.
+    pub fn store_starts(&self, mut partitions: Vec<Arc<Partition>>) -> Vec<Arc<Partition>> {
+        let mut dirs = partitions.iter().map(|it| it.dir_index()).into_btree_set();
+        dirs.retain(|dir_index| self.log_dirs.write_checkpoints_in(*dir_index));
+        partitions.retain(|it| !dirs.contains(&it.dir_index()));
+        partitions
     }
 
     fn write_checkpoints(&self) -> Result<(), RestoreError> {

@@ -455,6 +455,7 @@ pub fn config_record(topic: &str, key: &str, value: Option<&str>) -> MetadataRec
         resource_name: topic.into(),
         name: key.into(),
         value: value.map(Into::into),
+        ..Default::default()
     })
 }
 

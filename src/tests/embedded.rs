@@ -84,6 +84,7 @@ fn restart_a_cluster_and_its_nodes() {
         .set("broker.session.timeout.ms", "2000")
         .set("group.initial.rebalance.delay.ms", "0")
         .set("offsets.topic.num.partitions", "4")
+        .set("default.replication.factor", "1")
         .topic("orders", 4);
     let records: String = (0..40).map(|key| format!("{key}\tvalue\n")).collect();
     let produce = "console-producer --topic orders --reader-property parse.key=true";

@@ -203,9 +203,10 @@ def overrides_and_the_defaults_for_retention_are_kept_equal(source, target, link
     source.run("configs --alter --topic a --add-config flush.ms=7000,min.insync.replicas=1")
     with link.start("--follow"):
         wait_until_equal(source, target, "a")
-        expect(target.overrides("a"), {"retention.ms": "-1", "flush.ms": "7000"})
+        kept = {"retention.ms": "-1", "min.insync.replicas": "1"}
+        expect(target.overrides("a"), kept | {"flush.ms": "7000"})
         source.run("configs --alter --topic a --add-config max.message.bytes=5000 --delete-config flush.ms")
-        eventually(lambda: expect(target.overrides("a"), {"retention.ms": "-1", "max.message.bytes": "5000"}), pause_seconds=0.2)
+        eventually(lambda: expect(target.overrides("a"), kept | {"max.message.bytes": "5000"}), pause_seconds=0.2)
     target.run("configs --alter --topic a --add-config retention.ms=1")
     eventually(lambda: expect_words(link.refusal("--verify"), "a: retention.ms is -1 at the source"))
 

@@ -14,7 +14,8 @@ pub const RESTORED_SUFFIX: &str = "restored";
 const GENERATION_KEY: &str = "ottla.remote.restore.generation";
 /// The ends of the names in a snapshot that need the state of producers, or a closed mirror's records.
 const NOT_IN_BUCKET: [&str; 3] = ["a retry", "producers", "mirror-closed, batches"];
-const NOT_OPENED: [&str; 4] = ["broker configs", security::ACLS_KEY, "SCRAM users", "quotas"];
+const NOT_OPENED: [&str; 4] =
+    [super::snapshot::BROKER_CONFIGS_KEY, security::ACLS_KEY, "SCRAM users", "quotas"];
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub enum Access {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 pub type Snapshot = BTreeMap<String, Value>;
 
+pub const BROKER_CONFIGS_KEY: &str = "broker configs";
 /// The snapshot key for the id of the idempotent producer.
 pub const PRODUCER_KEY: &str = "producer";
 const DYNAMIC_TOPIC_CONFIG: i64 = 1;
@@ -32,7 +33,7 @@ pub fn capture(client: &mut Client) -> Result<Snapshot, String> {
         snapshot.insert(format!("{topic}, configs"), configs);
     }
     let configs = describe_configs(client, 4, "", DYNAMIC_DEFAULT_BROKER_CONFIG)?;
-    snapshot.insert("broker configs".into(), configs);
+    snapshot.insert(BROKER_CONFIGS_KEY.into(), configs);
     let request =
         json!({ "topics": [{ "name": create::DELETED_TOPIC }], "allowAutoTopicCreation": false });
     let deleted = client.call("Metadata", 12, request)?;

@@ -104,7 +104,13 @@ fn unpack(context: &RunContext, fixture: &str, name: &str) -> Result<UnpackedFix
 
 fn check_fixture(context: &RunContext, fixture: &str) -> Result<Vec<TestResult>, String> {
     let name = format!("formats-{fixture}");
-    let UnpackedFixture { data, snapshot: before, producer } = unpack(context, fixture, &name)?;
+    let UnpackedFixture { data, snapshot: mut before, producer } = unpack(context, fixture, &name)?;
+    // Before format 16, a cluster stored the 1 that nobody had set. It now gets the default.
+    if data.join(FIRST_NODE_DIR).exists()
+        && let Some(configs) = before.get_mut(snapshot::BROKER_CONFIGS_KEY)
+    {
+        configs["min.insync.replicas"] = json!("2");
+    }
     let settings = settings_for(context, &data, before.contains_key(security::ACLS_KEY))?;
     let mut broker = Broker::start(BrokerKind::Ottla, context, &name, &settings)?;
     let mut client = Client::open(context, &broker.bootstrap())?;

@@ -51,6 +51,7 @@ fn to_change(topic_id: TopicId, partition: &PartitionData) -> IsrChange {
         partition_epoch: partition.partition_epoch,
         isr: plain.chain(with_epochs.map(|it| (BrokerId(it.broker_id), it.broker_epoch))).collect(),
         is_recovering: partition.leader_recovery_state == 1,
+        next_leader: (partition.next_leader >= 0).then_some(BrokerId(partition.next_leader)),
     }
 }
 

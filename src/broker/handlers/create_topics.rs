@@ -100,8 +100,9 @@ fn with_broker_defaults(
         if topic.num_partitions == -1 {
             topic.num_partitions = config.topics.num_partitions;
         }
-        if topic.replication_factor == -1 {
-            let factor = config.topics.default_replication_factor;
+        if topic.replication_factor == -1
+            && let Some(factor) = config.own_replication_factor()
+        {
             topic.replication_factor = factor.try_into().unwrap_or(i16::MAX);
         }
     }

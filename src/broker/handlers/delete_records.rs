@@ -1,6 +1,7 @@
-//! DeleteRecords (key 21): advances the log start offset, and waits until the followers that are
-//! alive have done so too (KIP-107).
+//! DeleteRecords (key 21): advances and stores the log start offset, and waits until the followers
+//! that are alive have done so too (KIP-107).
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{Call, Handler};
@@ -46,12 +47,37 @@ impl Handler for DeleteRecordsRequest {
         let mut topics: Vec<_> = topics.collect();
         let timeout = millis(call.request.timeout_ms);
         let deadline = broker.env.clock.deadline_in(timeout);
+        store_starts(broker, &mut topics).await;
         for topic in &mut topics {
             for result in topic.partitions.iter_mut().filter(|result| result.error_code == 0) {
                 wait_for_followers(broker, &topic.name, result, deadline).await;
             }
         }
         DeleteRecordsResponse::default().with_topics(topics)
+    }
+}
+
+/// Fails the deletions that a crash could still undo.
+async fn store_starts(broker: &Broker, topics: &mut [DeleteRecordsTopicResult]) {
+    let mut results = BTreeMap::new();
+    let mut partitions = Vec::new();
+    for topic in topics {
+        for result in topic.partitions.iter_mut().filter(|result| result.error_code == 0) {
+            if let Ok(partition) = broker.replica(&topic.name, result.partition_index) {
+                results.insert(partition.name(), result);
+                partitions.push(partition);
+            }
+        }
+    }
+    if partitions.is_empty() {
+        return;
+    }
+    let (replicas, all) = (broker.replicas.clone(), partitions.clone());
+    let storing = broker.env.tasks.spawn_blocking(move || replicas.store_starts(partitions));
+    for partition in storing.await.unwrap_or(all) {
+        if let Some(result) = results.get_mut(&partition.name()) {
+            result.error_code = ErrorCode::KafkaStorageError as i16;
+        }
     }
 }
 

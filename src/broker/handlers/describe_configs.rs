@@ -113,11 +113,10 @@ fn describe_topic(role: &dyn Role, name: &str, keys: &[&str]) -> Result<Vec<Conf
         return Err(Outcome::new(ErrorCode::InvalidTopicException, &error.to_string()));
     }
     let image = role.image();
-    if image.topic(name).is_none() {
+    let Some(topic) = image.topic(name) else {
         return Err(Outcome::new(ErrorCode::UnknownTopicOrPartition, ""));
-    }
-    let overrides = image.topic_configs(name).cloned().unwrap_or_default();
-    Ok(role.config().describe_topic(&overrides, keys))
+    };
+    Ok(ottla_controller::describe_topic_configs(&role.config(), &image, topic, keys))
 }
 
 fn describe_broker(
@@ -131,7 +130,13 @@ fn describe_broker(
         return Ok(config::describe_cluster_default(&cluster, keys));
     }
     check_broker_id(role, name, " or empty string,")?;
-    Ok(role.config().describe_broker(keys))
+    let mut entries = role.config().describe_broker(keys);
+    // Tools fill their forms with this value.
+    if role.config().own_replication_factor().is_none() {
+        let factor = role.image().default_replication_factor(None);
+        ConfigEntry::show_default(&mut entries, "default.replication.factor", factor);
+    }
+    Ok(entries)
 }
 
 /// Checks that `name` is this node's id. `alternative` is the part of Kafka's error message that

@@ -26,14 +26,14 @@ impl Handler<ControllerApis> for ElectLeadersRequest {
             return ElectLeadersResponse::default();
         }
         let clock = &controller.env.clock;
-        // An unclean election waits for the reports of the brokers that count as up.
+        // An unclean election waits for the brokers' reports, and a preferred one for the handover.
         let wait_end = clock.deadline_in(millis(request.timeout_ms) / 2);
         let mut elected = Default::default();
         loop {
             let params = ElectLeadersParams {
                 election_type: request.election_type,
                 topics: topics.clone(),
-                waits_for_logs: clock.now() < wait_end,
+                may_wait: clock.now() < wait_end,
                 elected,
             };
             let outcome = controller.submit_within(params, Some(request.timeout_ms)).await;

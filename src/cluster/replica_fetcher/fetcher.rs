@@ -60,8 +60,8 @@ pub(super) struct Fetcher {
     /// The partitions that are left out after an error, and when each of them resumes.
     paused: BTreeMap<PartitionKey, Instant>,
     truncations: Vec<PendingTruncation>,
-    /// The replicas outside the ISR that have taken a new start from their leader. It is stored
-    /// before they join, so that a crash brings back no records of a deletion that they had missed.
+    /// The replicas that have taken a new start from their leader. It is stored before the next fetch
+    /// confirms it, so that no crash brings deleted records back.
     raised_starts: Vec<Arc<Partition>>,
 }
 
@@ -69,6 +69,8 @@ struct FollowedPartition {
     partition: Arc<Partition>,
     /// The position that the next response must continue, or `None` if it is ignored.
     position: Option<FetchPosition>,
+    /// The log's start, as the last request has named it.
+    start_offset: Offset,
     backoff: RetryBackoff,
 }
 
@@ -217,10 +219,12 @@ impl Fetcher {
                 let previous =
                     self.partitions.get(&key).filter(|it| Arc::ptr_eq(&it.partition, &partition));
                 let position = previous.and_then(|followed| followed.position);
+                let start_offset = previous.map_or(0, |followed| followed.start_offset);
                 let is_known =
                     position.is_some_and(|it| it.leader_epoch == partition.leader_epoch());
                 let backoff = RetryBackoff::default();
-                self.partitions.insert(key, FollowedPartition { partition, position, backoff });
+                self.partitions
+                    .insert(key, FollowedPartition { partition, position, start_offset, backoff });
                 self.paused.remove(&key);
                 self.stale.insert(key);
                 !is_known
@@ -267,7 +271,7 @@ impl Fetcher {
         if !self.raised_starts.is_empty() {
             let replicas = context.replicas.clone();
             let raised = std::mem::take(&mut self.raised_starts);
-            drop(context.env.tasks.spawn_blocking(move || replicas.store_starts(&raised)).await);
+            drop(context.env.tasks.spawn_blocking(move || replicas.store_starts(raised)).await);
         }
         let mut unflushed = Vec::new();
         for key in std::mem::take(&mut self.stale) {
@@ -318,7 +322,10 @@ impl Fetcher {
             ..FetchPartition::default()
         };
         self.session.set(key, request);
-        let expected = self.partitions.get_mut(&key).and_then(|it| it.position.replace(position));
+        let expected = self.partitions.get_mut(&key).and_then(|followed| {
+            followed.start_offset = start_offset;
+            followed.position.replace(position)
+        });
         if self.applied_response.is_some() && expected != Some(position) {
             reached!("follower out of step with its leader");
             self.session.restart();
@@ -444,9 +451,7 @@ impl Fetcher {
         let (high_watermark, start_offset) = (data.high_watermark, data.log_start_offset);
         let reliance = reliance_of(data);
         let records = LeaderRecords { batches, high_watermark, start_offset, reliance };
-        if !self.id.lane.is_in_sync()
-            && partition.with_log(|log| log.start_offset() < start_offset).unwrap_or(false)
-        {
+        if followed.start_offset < start_offset {
             self.raised_starts.push(partition.clone());
         }
         let is_appended = follower.append(&partition, &mut position, &records);

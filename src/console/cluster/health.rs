@@ -22,8 +22,8 @@ pub enum PartitionHealth {
 impl PartitionHealth {
     pub fn of(visit: &Visit, topic: &str, partition: &PartitionRegistration) -> Self {
         let min_isr = || {
-            let topic = visit.broker().replicas.topics.by_name(topic);
-            topic.map_or(1, |it| it.config().min_insync_replicas as usize)
+            let inherited = visit.broker().config.load().topic_defaults.min_insync_replicas;
+            visit.image().min_isr(topic, partition, inherited as usize)
         };
         if partition.leader.is_none() {
             Self::Offline

@@ -49,7 +49,7 @@ pub fn show_creation(visit: &Visit) -> PageResult {
     let page = CreationPage {
         name: visit.params.get("topic"),
         partition_count: defaults.num_partitions,
-        replica_count: defaults.default_replication_factor,
+        replica_count: visit.broker().default_replication_factor(),
     };
     visit.page("Create a topic", &page)
 }

@@ -9,6 +9,7 @@ use crate::text::NumberText;
 use crate::visit::Visit;
 use ottla_base::common::CompactSort;
 use ottla_config::{ConfigEntry, ConfigSource};
+use ottla_controller::describe_topic_configs;
 use ottla_security::{AclOperation, Resource};
 
 /// What most people come for. These lead the settings of the same source.
@@ -86,10 +87,10 @@ struct SettingsPage<'a> {
 pub fn show(visit: &Visit) -> PageResult {
     let topic = find_topic(visit, AclOperation::DescribeConfigs)
         .or_else(|_| find_topic(visit, AclOperation::Describe))?;
+    let config = visit.broker().config.load();
+    let mut entries = describe_topic_configs(&config, &visit.image(), &topic, &[]);
     let (params, topic) = (&visit.params, &*topic.name);
     let refusal = visit.require(AclOperation::DescribeConfigs, Resource::Topic(topic)).err();
-    let overrides = visit.image().topic_configs(topic).cloned().unwrap_or_default();
-    let mut entries = visit.broker().config.load().describe_topic(&overrides, &[]);
     let is_wanted = params.name_filter();
     entries.retain(|it| refusal.is_none() && is_wanted(&it.name));
     entries.compact_sort_by_key(|it| {

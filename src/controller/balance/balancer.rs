@@ -455,7 +455,7 @@ impl Balancer {
                 // With fewer replicas than its minimum, a partition commits nothing while it moves.
                 let is_excluded = scope == PlanScope::Even
                     && (excluded.contains(&*topic.name)
-                        || replicas.len() < image.min_isr(&topic.name, input.min_isr));
+                        || replicas.len() < image.min_isr(&topic.name, partition, input.min_isr));
                 let lost = replicas.iter().copied().filter(|id| self.lost_dirs.contains(id));
                 PlanPartition {
                     topic: &topic.name,

@@ -81,6 +81,7 @@ impl Cluster {
                 partition_epoch,
                 isr,
                 is_recovering: false,
+                next_leader: None,
             }];
             let leader = image.broker(partition.leader.unwrap()).unwrap();
             self.controller

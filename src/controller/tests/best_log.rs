@@ -2,6 +2,7 @@
 
 use super::replication::fixture;
 use super::*;
+use crate::placement::Placement;
 use ottla_base::common::LeaderEpoch;
 use ottla_metadata::{LogCompleteness, LogReport, REMOTE_STORAGE_KEY};
 use ottla_protocol::records::metadata::ConfigRecord;
@@ -244,6 +245,7 @@ fn a_tiered_leader_recovers_unless_all_replicas_are_whole() {
             resource_name: "t".into(),
             name: REMOTE_STORAGE_KEY.into(),
             value: Some("true".into()),
+            ..Default::default()
         })]);
         fixture.return_from_crash(1, 10);
         fixture.return_from_crash(2, 100);
@@ -442,7 +444,7 @@ fn an_operator_waits_for_the_reports_of_brokers_that_are_up() {
     let request = ElectLeadersParams {
         election_type: 1,
         topics: None,
-        waits_for_logs: true,
+        may_wait: true,
         elected: Default::default(),
     };
     let result = fixture.submit(request.clone());
@@ -460,12 +462,8 @@ fn an_operator_elects_more_leaders_than_fit_in_one_batch() {
     fixture.advance_to(10);
     fixture.report_empty_logs(1);
     fixture.keep_alive(&[1]);
-    let request = |elected| ElectLeadersParams {
-        election_type: 1,
-        topics: None,
-        waits_for_logs: true,
-        elected,
-    };
+    let request =
+        |elected| ElectLeadersParams { election_type: 1, topics: None, may_wait: true, elected };
     let Ok(ElectLeadersResult::Unfinished { elected }) =
         fixture.submit(request(Default::default()))
     else {
@@ -532,12 +530,12 @@ fn two_recoveries_of_the_same_metadata_hand_out_different_producer_ids() {
 fn a_partition_that_is_added_after_a_recovery_skips_the_epochs_of_one_that_was_lost() {
     let mut fixture = fixture("1");
     fixture.replay(&crate::recovery_records(fixture.image(), BrokerId(1), 0));
-    let (topic_id, replicas) = (fixture.log(&[]).topic_id, vec![vec![BrokerId(1)]]);
+    let placement = Placement { partitions: vec![vec![BrokerId(1)]], wanted_replicas: 0 };
     let records = crate::placement::new_partition_records(
         fixture.image(),
-        topic_id,
+        fixture.log(&[]).topic_id,
         1,
-        replicas,
+        placement,
         LeaderEpoch(0),
     );
     fixture.replay(&records.unwrap());

@@ -133,6 +133,7 @@ fn invalid_stored_settings_do_not_block_other_changes() {
                 resource_name: name.into(),
                 name: (*key).into(),
                 value: Some((*value).into()),
+                ..Default::default()
             })
         };
         fixture.replay(&stored.iter().map(record).collect::<Vec<_>>());

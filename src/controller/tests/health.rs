@@ -48,8 +48,14 @@ fn a_stalled_broker_causes_no_unclean_election_until_it_falls_silent() {
     let mut fixture = fixture("1");
     let (name, value) = ("unclean.leader.election.enable".into(), Some("true".into()));
     let resource_type = ConfigResourceType::Topic as i8;
-    fixture
-        .replay(&[ConfigRecord { resource_type, resource_name: "t".into(), name, value }.into()]);
+    fixture.replay(&[ConfigRecord {
+        resource_type,
+        resource_name: "t".into(),
+        name,
+        value,
+        ..Default::default()
+    }
+    .into()]);
     fixture.set_isr(&[1]);
     fixture.report_stall(1);
     fixture.fence(1);

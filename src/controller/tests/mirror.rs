@@ -13,7 +13,7 @@ fn source(name: &str, id: u128, epochs: &[i32]) -> SourceTopic {
         name: name.into(),
         topic_id: Uuid::from_u128(id << 64),
         partitions: partitions.collect(),
-        replication_factor: 0,
+        ..SourceTopic::default()
     }
 }
 
@@ -145,6 +145,7 @@ fn a_tiered_topic_is_closed_only_when_all_nodes_can_cut_the_bucket() {
         resource_name,
         name,
         value: Some("true".into()),
+        ..Default::default()
     }
     .into()]);
     assert_eq!(fixture.mirror(Close, &[0]), [(1_002, true)]);
@@ -163,4 +164,28 @@ fn a_new_copy_does_not_share_the_folder_of_a_deleted_one() {
     let new = fixture.image().topic("t").unwrap();
     assert!(new.id == old.id && new.folder_id != old.folder_id);
     assert_eq!(Vec::from_iter(&fixture.image().remote().deleted_topics), [&old.folder_id]);
+}
+
+#[test]
+fn a_copy_has_as_many_replicas_as_its_source_and_at_least_three() {
+    for (source_replica_count, replicas) in [(1, 3), (4, 4), (6, 5)] {
+        let mut fixture = ControllerFixture::without_settings(5);
+        let topic = SourceTopic { source_replica_count, ..source("t", 1, &[0]) };
+        fixture.submit(request(Declare, topic)).unwrap();
+        assert_eq!(fixture.partition().replicas.len(), replicas);
+    }
+}
+
+#[test]
+fn only_a_fail_over_of_the_schemas_skips_the_ids_that_may_not_have_arrived() {
+    for (opening, highest) in [(CutOver, 7), (FailOver, 1_007)] {
+        let mut fixture = ControllerFixture::new(1);
+        let saved = fixture.image().schema_id_records(&[(".".into(), 7)].into());
+        fixture.replay(&Vec::from_iter(saved.into_iter().map(Into::into)));
+        for change in [Declare, opening, opening] {
+            fixture.submit(request(change, source("_schemas", 1, &[0]))).unwrap();
+        }
+        let mut ids = fixture.image().highest_schema_ids();
+        assert_eq!(ids.find(|(context, _)| **context == *".").unwrap().1, highest);
+    }
 }

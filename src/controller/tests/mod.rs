@@ -6,8 +6,10 @@ mod best_log;
 mod brokers;
 mod config_rules;
 mod configs;
+mod defaults;
 mod features;
 mod handle;
+mod handover;
 mod health;
 mod large_brokers;
 mod leader_returns;
@@ -234,7 +236,7 @@ pub(super) fn controller_config() -> ControllerConfig {
     ControllerConfig {
         node_id: BrokerId(1),
         num_partitions: 4,
-        default_replication_factor: 1,
+        default_replication_factor: Some(1),
         is_deletion_enabled: true,
         rebalance_interval: Some(Duration::from_secs(300)),
         returns_leaders_early: false,
@@ -368,10 +370,8 @@ impl ConfigRules for StubConfigRules {
         overrides.collect()
     }
 
-    fn min_insync_replicas(&self, _: &Image, overrides: Option<&Configs>) -> usize {
-        overrides
-            .and_then(|overrides| overrides.get("min.insync.replicas")?.parse().ok())
-            .unwrap_or(1)
+    fn min_insync_replicas(&self, image: &Image) -> usize {
+        image.stored_min_isr().unwrap_or(1) as usize
     }
 
     fn is_unclean_election_enabled(&self, _: &Image, overrides: Option<&Configs>) -> bool {

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::*;
-use crate::placement::ReplicaPlacer;
+use crate::placement::{ReplicaCount, ReplicaPlacer};
 
 /// How many partitions each of the brokers 1 to 3 leads.
 fn leader_counts(fixture: &ControllerFixture) -> [usize; 3] {
@@ -58,7 +58,7 @@ fn without_the_feature_a_second_replica_is_refused_with_the_remedy() {
     let mut fixture = ControllerFixture::new(3);
     fixture.create_topic("replicated", 1, 2);
     fixture.set_feature(ottla_metadata::REPLICATION_FEATURE, 0);
-    fixture.config.default_replication_factor = 3;
+    fixture.config.default_replication_factor = Some(3);
     let by_number = "time(s): Replication is not enabled. To enable it, run";
     let by_assignment = "needs a second replica. Replication is not enabled.";
     let pair = vec![BrokerId(1), BrokerId(2)];
@@ -111,13 +111,13 @@ proptest! {
         let replication_factor = replication_factor.min(racks.len());
         let soft = crate::brokers::ControllerSoftState::default();
         let image = fixture.image();
-        let factor = replication_factor as i32;
+        let factor = ReplicaCount::Exactly(replication_factor as i32);
         let placed = ReplicaPlacer::new(image, &soft, seed).place(0, partitions, factor);
         if racks.iter().all(|(_, is_fenced)| *is_fenced) {
             prop_assert!(placed.is_err());
             return Ok(());
         }
-        let placed = placed.unwrap();
+        let placed = placed.unwrap().partitions;
         prop_assert_eq!(placed.len(), partitions as usize);
         let rack_of = |id: &BrokerId| racks[id.0 as usize - 1].0;
         let all_racks: BTreeSet<_> = racks.iter().map(|(rack, _)| *rack).collect();

@@ -26,7 +26,7 @@ impl ControllerFixture {
         self.image().topic("t").unwrap().partition(0).unwrap()
     }
 
-    fn isr_change(&self, isr: &[i32]) -> IsrChange {
+    pub(super) fn isr_change(&self, isr: &[i32]) -> IsrChange {
         IsrChange {
             topic_id: self.image().topic("t").unwrap().id,
             index: 0,
@@ -34,10 +34,11 @@ impl ControllerFixture {
             partition_epoch: self.partition().partition_epoch,
             isr: isr.iter().map(|id| (BrokerId(*id), -1)).collect(),
             is_recovering: false,
+            next_leader: None,
         }
     }
 
-    fn alter_as(&mut self, id: i32, change: IsrChange) -> ErrorCode {
+    pub(super) fn alter_as(&mut self, id: i32, change: IsrChange) -> ErrorCode {
         let broker_epoch = self.broker(id).epoch;
         let request =
             AlterPartitionParams { broker: BrokerId(id), broker_epoch, changes: vec![change] };
@@ -71,7 +72,7 @@ impl ControllerFixture {
     pub(super) fn elect(&mut self, election_type: i8) -> i16 {
         let topics = Some(vec![("t".into(), vec![0])]);
         let elected = Default::default();
-        let request = ElectLeadersParams { election_type, topics, waits_for_logs: true, elected };
+        let request = ElectLeadersParams { election_type, topics, may_wait: true, elected };
         let Ok(ElectLeadersResult::Finished(results)) = self.submit(request) else {
             panic!("the election was put off")
         };

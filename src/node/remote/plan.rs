@@ -14,8 +14,8 @@ use ottla_base::common::{BrokerId, IntoBTree, TopicId, TopicName};
 use ottla_config::{BrokerConfig, Moment};
 use ottla_controller::{FEATURES, KRAFT_FEATURE, METADATA_FEATURE, skip_producer_ids};
 use ottla_metadata::{
-    ConfigResourceType, Image, MARK_KEYS, READ_ONLY_GENERATION, REMOTE_STORAGE_KEY, TopicImage,
-    folder_id_of, is_internal_topic,
+    ConfigResourceType, Image, MARK_KEYS, READ_ONLY_GENERATION, REMOTE_STORAGE_KEY, SCHEMA_ID_GAP,
+    TopicImage, folder_id_of, is_internal_topic,
 };
 use ottla_protocol::records::metadata::{
     ConfigRecord, FeatureLevelRecord, MetadataRecord, RemoteStateRecord, RemoveTopicRecord,
@@ -23,8 +23,6 @@ use ottla_protocol::records::metadata::{
 };
 use ottla_remote::{Cleanup, Owner, is_about_access};
 
-/// Records may name schemas that the bucket lacks, so their ids are not given out again.
-const SCHEMA_ID_GAP: i32 = 1_000;
 /// These fit in one record. The folders of further ones are reported as unknown.
 const DELETED_TOPICS_MAX: usize = 10_000;
 
@@ -250,6 +248,7 @@ impl RestorePlan<'_> {
                         resource_name: topic.clone(),
                         name: key.into(),
                         value: Some(value.into()),
+                        ..Default::default()
                     }));
                 }
             }

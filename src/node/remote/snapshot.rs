@@ -12,6 +12,8 @@ const EPOCH_STEP: i32 = 100;
 pub fn snapshot_records(image: &Image) -> impl Iterator<Item = MetadataRecord> {
     image.to_records().filter_map(|record| match record {
         MetadataRecord::RegisterBroker(_) | MetadataRecord::RegisterController(_) => None,
+        // A deleted topic may come back later, and a restore of this snapshot must not cost its logs.
+        MetadataRecord::NoOp(_) => None,
         MetadataRecord::Config(it)
             if it.resource_type == ConfigResourceType::Broker as i8 && may_be_secret(&it.name) =>
         {
@@ -41,6 +43,7 @@ fn without_leader(record: PartitionRecord) -> PartitionRecord {
         leader_epoch: leader_epoch - leader_epoch % EPOCH_STEP,
         partition_epoch: 0,
         mirror,
+        wanted_replicas: record.wanted_replicas,
         ..Default::default()
     }
 }

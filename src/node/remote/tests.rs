@@ -18,7 +18,14 @@ fn image(settings: &str) -> Image {
         let (resource_name, name, value) =
             (parts[0].into(), parts[1].into(), Some(parts[2].into()));
         image.apply_record(
-            &ConfigRecord { resource_type: kind as i8, resource_name, name, value }.into(),
+            &ConfigRecord {
+                resource_type: kind as i8,
+                resource_name,
+                name,
+                value,
+                ..Default::default()
+            }
+            .into(),
         );
     }
     image

@@ -14,6 +14,7 @@ messages! {
         partitions: [PartitionData], "0+";
     }
 
+    /// `next_leader` is Ottla's own field, with which a leader ends a handover.
     struct PartitionData {
         partition_index: int32, "0+";
         leader_epoch: int32, "0+";
@@ -21,6 +22,7 @@ messages! {
         new_isr_with_epochs: [BrokerState], "3+";
         leader_recovery_state: int8, "1+";
         partition_epoch: int32, "0+";
+        next_leader: int32, "3+", tag 20000 = -1;
     }
 
     struct BrokerState {

@@ -50,12 +50,14 @@ messages! {
     }
 
     /// `topic_id` is nil if the source has none. The partitions are in the order of their indexes.
-    /// Without a `replication_factor`, a new topic gets the cluster's default.
+    /// Without a `replication_factor`, a new topic gets the cluster's default. If nobody has set that,
+    /// it gets at least the `source_replica_count`, as far as there are brokers.
     struct SourceTopic {
         name: text, "0+";
         topic_id: uuid, "0+";
         partitions: [SourcePartition], "0+";
         replication_factor: int32, "0+", tag 0;
+        source_replica_count: int16, "0+", tag 1;
     }
 
     /// At `synced_ms`, the source had no record that the copy now lacks.

@@ -190,8 +190,8 @@ messages! {
         folder_id: uuid, "0+", tag 20000;
     }
 
-    /// A partition was created, or is restated. The last three fields are Ottla's own. `mirror` and
-    /// `restore_point` have one entry at most.
+    /// A partition was created, or is restated. The fields from `mirror` on are Ottla's own. That
+    /// and `restore_point` have one entry at most.
     struct PartitionRecord "0-2" flexible "0+" {
         partition_id: int32, "0+" = -1;
         topic_id: uuid, "0+";
@@ -209,6 +209,9 @@ messages! {
         mirror: [PartitionMirror], "0+", tag 20000;
         restore_point: [RestorePoint], "0+", tag 20001;
         unclean_epoch: int32, "0+", tag 20002;
+        wanted_replicas: int16, "0+", tag 20003;
+        awaits_second_replica: bool, "0+", tag 20004;
+        successors: [int32], "0+", tag 20005;
     }
 
     /// What the bucket had of a partition when this cluster was restored from it. No replica leads
@@ -246,15 +249,18 @@ messages! {
         end: int64, "0+";
     }
 
-    /// One key of one resource was set; a null value removes it.
+    /// One key of one resource was set; a null value removes it. `origin` is Ottla's own field, and
+    /// tells where the cluster's `min.insync.replicas` comes from.
     struct ConfigRecord "0" flexible "0+" {
         resource_type: int8, "0+";
         resource_name: text, "0+";
         name: text, "0+";
         value: text, "0+", null "0+";
+        origin: int8, "0+", tag 20000;
     }
 
-    /// The changed fields of a partition. Each record increments the partition epoch.
+    /// The changed fields of a partition. Each record increments the partition epoch. The last two
+    /// fields are Ottla's own, and a record without `successors` ends a handover.
     struct PartitionChangeRecord "0-2" flexible "0+" {
         partition_id: int32, "0+" = -1;
         topic_id: uuid, "0+";
@@ -267,6 +273,8 @@ messages! {
         directories: [uuid], "1+", null "1+", tag 8 = None;
         eligible_leader_replicas: [int32], "2+", null "2+", tag 6 = None;
         last_known_elr: [int32], "2+", null "2+", tag 7 = None;
+        wanted_replicas: int16, "0+", tag 20000 = -1;
+        successors: [int32], "0+", tag 20001;
     }
 
     /// A broker was fenced (old form of BrokerRegistrationChange).
@@ -312,8 +320,10 @@ messages! {
         cordoned_log_dirs: [uuid], "3+", null "3+", tag 3 = None;
     }
 
-    /// Written by an idle controller to advance the offset.
+    /// Written by Kafka's idle controller to advance the offset. Ottla's snapshots list the deleted
+    /// topics in it, where other readers skip them.
     struct NoOpRecord "0" flexible "0+" {
+        deleted_topic_ids: [uuid], "0+", tag 20000;
     }
 
     /// Clears the eligible leader replicas of a topic, or of all topics if the name is empty.

@@ -568,6 +568,7 @@ fn an_invalid_setting_does_not_hide_that_a_log_is_compacted() {
             resource_name: "t".into(),
             name: key.into(),
             value: Some(value.into()),
+            ..Default::default()
         };
         image.apply_record(&record.into());
     }

@@ -2,13 +2,14 @@
 //!
 //! After an interrupted move or a recreated topic, the disks can hold several logs with the same
 //! partition name. One becomes the replica. Another is deleted only if no record is lost:
-//! - it has no records, or
+//! - it has no records, or the metadata records the deletion of its topic, or
 //! - it is a duplicate, and the log in the assigned directory contains its last batch, or
 //! - it is a surplus future log, and the replica contains its last batch.
 //!
 //! Any other is renamed to `…-stray`, which the broker never removes. So is a log that the metadata does
 //! not give this broker although it knows the topic. Those of unknown topics are left untouched.
 
+use std::cell::LazyCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use super::directory::{ManagedLogDir, is_assigned_directory};
 use super::shutdown::CleanShutdown;
 use crate::partition::{FutureLog, LogPolicy, PartitionLogs, Refill, SharedLogConfig, Writer};
 use ottla_base::common::{CompactSort, LeaderEpoch, Offset, TopicId, TopicPartition};
-use ottla_metadata::{LOST_DIRECTORY_ID, MetadataDelta, TopicImage};
+use ottla_metadata::{Image, LOST_DIRECTORY_ID, MetadataDelta, TopicImage};
 use ottla_protocol::batch::BatchHeader;
 use ottla_storage::{Cut, CutCause, Log};
 
@@ -214,6 +215,23 @@ impl UnclaimedLogs {
             future,
             damaged_from,
         }
+    }
+
+    /// Deletes the logs of the topics that were deleted while this broker was away.
+    pub fn delete_logs_of_deleted_topics(&mut self, log_dirs: &Arc<LogDirectories>, image: &Image) {
+        let deleted_ids = LazyCell::new(|| image.deleted_topic_ids());
+        let is_deleted = |log: &mut UnclaimedLog| {
+            !log_dirs.is_offline(log.dir_index)
+                && log.topic_id.is_some_and(|id| deleted_ids.contains(&id))
+        };
+        self.logs.retain(|name, logs| {
+            for UnclaimedLog { dir_index, log, .. } in logs.extract_if(.., is_deleted) {
+                tracing::info!(partition = %name, "deleting the log of a topic that was deleted meanwhile");
+                let name = name.clone();
+                log_dirs.run_job(dir_index, move |dirs| dirs.delete_log(dir_index, &name, &log));
+            }
+            !logs.is_empty()
+        });
     }
 
     /// Sets aside the logs of a new, changed or deleted `topic` that no replica has claimed. They are not

@@ -39,7 +39,8 @@ pub enum AppendSource {
 pub enum RequiredAcks {
     /// Nothing: the writer does not wait, or watches the high watermark by itself.
     None,
-    /// The leader has written the batch, and has flushed it if `flush.messages=1`.
+    /// The leader has written the batch, and has flushed it if `flush.messages=1`. While another
+    /// replica may take over, the followers must have it too.
     Leader,
     /// The high watermark has passed the batch. This also enforces `min.insync.replicas`.
     All,
@@ -151,7 +152,7 @@ impl Partition {
         config: &TopicConfig,
         notify: &mut Option<Arc<Notify>>,
     ) -> Option<PendingAck> {
-        let condition = unmet_condition(state, acks, last_offset, config)?;
+        let condition = unmet_condition(self, state, acks, last_offset, config)?;
         let notify = notify.get_or_insert_default().clone();
         let registration = WaiterRegistration::new(self, state, condition, notify);
         let resignation_count = state.resignation_count();
@@ -265,6 +266,7 @@ fn write_batch(
 /// What the batch that ends at `last_offset` still waits for, or `None` if `acks` is satisfied.
 #[inline]
 fn unmet_condition(
+    partition: &Partition,
     state: &PartitionState,
     acks: RequiredAcks,
     last_offset: Offset,
@@ -275,7 +277,9 @@ fn unmet_condition(
         RequiredAcks::Leader => {
             let is_unflushed = flushes_every_append(config)
                 && state.acknowledgeable_end_offset(config) <= last_offset;
-            is_unflushed.then_some(WaitCondition::Durable { above: last_offset })
+            // A flushed batch meets this condition, so each fetch of a follower wakes its writer.
+            let is_pending = is_unflushed || partition.is_unconfirmed(state, last_offset);
+            is_pending.then_some(WaitCondition::Durable { above: last_offset })
         }
         RequiredAcks::All => {
             let is_uncommitted = state.high_watermark() <= last_offset;
@@ -333,7 +337,8 @@ impl PendingAck {
             // A producer waits for the ISR to recover, since its retry could write a duplicate.
             let in_sync = state.role().isr().len();
             let needed = state.role().min_isr(&config);
-            let is_pending = unmet_condition(state, self.acks, self.last_offset, &config).is_some();
+            let is_pending =
+                unmet_condition(partition, state, self.acks, self.last_offset, &config).is_some();
             if is_pending && self.is_marker && in_sync < needed {
                 let error = RetriableReplicaError::NotEnoughReplicasAfterAppend { in_sync, needed };
                 return Some(Err(error.into()));

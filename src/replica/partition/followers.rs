@@ -8,6 +8,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use super::handover::{Handover, HandoverPhase};
 use ottla_base::common::{BrokerId, NO_OFFSET, Offset};
 use ottla_base::env::Instant;
 use ottla_metadata::PartitionRegistration;
@@ -28,6 +29,7 @@ pub(super) struct Followers {
     isr: Vec<BrokerId>,
     partition_epoch: i32,
     proposal: Option<Proposal>,
+    pub handover: Handover,
 }
 
 pub(super) struct Follower {
@@ -62,8 +64,11 @@ enum Membership {
 }
 
 /// An ISR that the controller has been or will be asked for.
-struct Proposal {
-    isr: Vec<(BrokerId, i64)>,
+#[derive(Clone)]
+pub(super) struct Proposal {
+    pub isr: Vec<(BrokerId, i64)>,
+    /// See [`super::IsrProposal::next_leader`].
+    pub next_leader: Option<BrokerId>,
     /// When to send the proposal next, or `None` once the controller has accepted it.
     send_at: Option<Instant>,
 }
@@ -105,6 +110,7 @@ impl Followers {
         // Whatever was proposed for an earlier epoch has taken effect by now, or never will.
         self.partition_epoch = partition.partition_epoch;
         self.proposal = None;
+        self.handover.phase = HandoverPhase::Idle;
         self.isr.clone_from(&partition.isr);
         self.followers.retain(|follower| partition.replicas.contains(&follower.id));
         for id in partition.replicas.iter().copied().filter(|id| *id != leader) {
@@ -156,7 +162,7 @@ impl Followers {
         let is_recent = cycle <= JOINING_CYCLE_MAX;
         let keeps_up = follower.record_fetch(progress);
         if follower.membership == Membership::Member {
-            return false;
+            return matches!(self.handover.phase, HandoverPhase::CatchingUp { end_offset, .. } if follower.end_offset >= end_offset);
         }
         let Some(broker_epoch) = progress.eligible_epoch else {
             follower.membership = Membership::Outside;
@@ -173,7 +179,7 @@ impl Followers {
             follower.last_caught_up = progress.now;
             let mut isr = self.members(|_| true);
             isr.push((progress.id, broker_epoch));
-            self.proposal = Some(Proposal { isr, send_at: Some(progress.now) });
+            self.proposal = Some(Proposal { isr, next_leader: None, send_at: Some(progress.now) });
             return true;
         }
         let begins_to_join = keeps_up && is_recent && follower.membership == Membership::Outside;
@@ -201,7 +207,7 @@ impl Followers {
             return Vec::new();
         }
         let isr = self.members(|id| !lagging.contains(id));
-        self.proposal = Some(Proposal { isr, send_at: Some(now) });
+        self.proposal = Some(Proposal { isr, next_leader: None, send_at: Some(now) });
         lagging
     }
 
@@ -215,9 +221,15 @@ impl Followers {
         self.propose(self.members(|_| true), now)
     }
 
+    /// Ends a handover. Any other proposal is replaced, because this one ends the partition epoch too.
+    pub fn propose_leader(&mut self, id: BrokerId, now: Instant) {
+        let isr = self.members(|_| true);
+        self.proposal = Some(Proposal { isr, next_leader: Some(id), send_at: Some(now) });
+    }
+
     fn propose(&mut self, isr: Vec<(BrokerId, i64)>, now: Instant) -> bool {
         let is_free = self.proposal.is_none();
-        self.proposal.get_or_insert(Proposal { isr, send_at: Some(now) });
+        self.proposal.get_or_insert(Proposal { isr, next_leader: None, send_at: Some(now) });
         is_free
     }
 
@@ -248,12 +260,12 @@ impl Followers {
         is_anyone_joining
     }
 
-    pub fn next_step(&mut self, now: Instant) -> IsrStep<Vec<(BrokerId, i64)>> {
+    pub fn next_step(&mut self, now: Instant) -> IsrStep<Proposal> {
         let is_anyone_joining = self.expire_joins(now);
         match &mut self.proposal {
-            Some(Proposal { isr, send_at: Some(send_at) }) if *send_at <= now => {
-                *send_at = now + PROPOSAL_RETRY_DELAY;
-                IsrStep::Propose(isr.clone())
+            Some(proposal) if proposal.send_at.is_some_and(|at| at <= now) => {
+                proposal.send_at = Some(now + PROPOSAL_RETRY_DELAY);
+                IsrStep::Propose(proposal.clone())
             }
             Some(Proposal { send_at: Some(_), .. }) => IsrStep::Wait,
             _ if is_anyone_joining => IsrStep::Wait,

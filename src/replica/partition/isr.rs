@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::Partition;
 use super::followers::IsrStep;
+use super::handover::immediate_successor;
 use super::slot::LogSlot;
 use ottla_base::common::{BrokerId, LeaderEpoch, TopicId};
 use ottla_base::env::Instant;
@@ -23,6 +24,8 @@ pub struct IsrProposal {
     pub partition_epoch: i32,
     /// Each member with the broker epoch that it must still have, or -1 for any.
     pub isr: Vec<(BrokerId, i64)>,
+    /// Ends a handover, instead of changing the ISR. A leader that names itself stays.
+    pub next_leader: Option<BrokerId>,
 }
 
 /// The controller's response to an [`IsrProposal`].
@@ -38,23 +41,29 @@ pub enum ProposalOutcome {
 impl Partition {
     pub(crate) fn next_isr_step(&self, now: Instant) -> IsrStep<IsrProposal> {
         self.with_state(|state, wakeups| {
-            let leader_epoch = state.role().leader_epoch;
+            let partition = state.role().partition.clone();
+            let propose = |isr, next_leader| {
+                IsrStep::Propose(IsrProposal {
+                    topic_id: self.topic_id,
+                    index: self.index,
+                    leader_epoch: partition.leader_epoch,
+                    partition_epoch: partition.partition_epoch,
+                    isr,
+                    next_leader,
+                })
+            };
+            if let Some(successor) = immediate_successor(state) {
+                return propose(Vec::new(), Some(successor));
+            }
+            self.advance_handover(state, wakeups);
             let Some(followers) = state.followers_mut() else { return IsrStep::Settled };
-            let partition_epoch = followers.partition_epoch();
             let step = followers.next_step(now);
             // A follower may have run out of time to join.
             self.advance_high_watermark(state, wakeups);
-            let (topic_id, index) = (self.topic_id, self.index);
             match step {
-                IsrStep::Propose(isr) => IsrStep::Propose(IsrProposal {
-                    topic_id,
-                    index,
-                    leader_epoch,
-                    partition_epoch,
-                    isr,
-                }),
-                IsrStep::Wait => IsrStep::Wait,
-                IsrStep::Settled => IsrStep::Settled,
+                IsrStep::Propose(proposal) => propose(proposal.isr, proposal.next_leader),
+                IsrStep::Settled if partition.successors.is_empty() => IsrStep::Settled,
+                IsrStep::Wait | IsrStep::Settled => IsrStep::Wait,
             }
         })
     }

@@ -10,6 +10,7 @@
 //! - `read.rs`: planning a fetch. `divergence.rs` compares the reader's log with this one.
 //! - `follow.rs`: what a follower does with its leader's responses.
 //! - `followers.rs`, `isr.rs`: what a leader knows of its followers, and its changes of the ISR.
+//! - `handover.rs`: a planned change of leader, and when `acks=1` waits for the followers.
 //! - `mirror.rs`: a leader that copies a partition of another cluster.
 //! - `log_report.rs`: how far the log goes, for an election.
 //! - `offsets.rs`: offset queries and DeleteRecords.
@@ -37,6 +38,7 @@ mod exposure;
 mod follow;
 mod followers;
 mod future_log;
+mod handover;
 mod isr;
 mod locking;
 mod log_report;
@@ -60,7 +62,7 @@ mod tier;
 mod transition;
 mod waiters;
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use arc_swap::{ArcSwap, Guard};
@@ -92,6 +94,7 @@ pub(super) use cut::TruncationProgress;
 pub use follow::{FetchPosition, FollowerStep, LeaderRecords, encode_reliance};
 pub(super) use followers::{IsrStep, PROPOSAL_RETRY_DELAY};
 pub(super) use future_log::{FutureLog, FutureLogRead, MoveError};
+pub(super) use handover::CATCH_UP_MAX;
 pub use isr::{IsrProposal, ProposalOutcome};
 pub(super) use maintenance::{FlushRound, FlushScope};
 pub use mirror::{CopyPosition, MirrorAppendParams, MirrorStatus};
@@ -139,6 +142,8 @@ pub struct Partition {
     hold: ottla_base::env::LockHold,
     /// That of the latest role, for a scrape that cannot have the lock.
     registration: Mutex<Option<Arc<PartitionRegistration>>>,
+    /// It is only changed under the lock.
+    is_handing_over: AtomicBool,
     journal_watches: OnceLock<JournalWatches>,
     repair_flags: RepairFlags,
 }
@@ -214,6 +219,7 @@ impl Partition {
                 logs.high_watermark,
                 logs.damaged_from,
             )),
+            is_handing_over: AtomicBool::new(false),
             journal_watches: OnceLock::new(),
             repair_flags: RepairFlags::default(),
         }

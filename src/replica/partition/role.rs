@@ -76,7 +76,9 @@ impl ReplicaRole {
     /// The ISR size that acks=all requires: `min.insync.replicas`, capped at the replica count.
     #[inline]
     pub fn min_isr(&self, config: &TopicConfig) -> usize {
-        usize::try_from(config.min_insync_replicas).unwrap_or(1).min(self.partition.replicas.len())
+        let is_exempt = config.has_default_min_isr && !self.partition.takes_default_min_isr();
+        let min_isr = if is_exempt { 1 } else { config.min_insync_replicas };
+        usize::try_from(min_isr).unwrap_or(1).min(self.partition.min_isr_max())
     }
 
     /// Whether a reassignment is adding this replica, and no commit waits for it yet.

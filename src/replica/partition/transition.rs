@@ -61,6 +61,7 @@ impl Partition {
         let duty = Duty::derive(self.gather_facts(state, &old_role, suspects_bucket));
         self.take_up(state, duty, is_new_epoch, wakeups);
         state.check_invariants();
+        self.advance_handover(state, wakeups);
         self.notify_leadership(state);
         self.advance_high_watermark(state, wakeups);
         // Below the minimum ISR, markers and coordinators fail instead of waiting for a commit.

@@ -58,7 +58,8 @@ pub struct PartitionAppend {
 
 impl ReplicaWriter {
     /// Appends each partition's batch. The future completes on its first poll, unless validation
-    /// takes so much codec work that it has to yield to other connections, or a disk is slow.
+    /// takes so much codec work that it has to yield to other connections, a disk is slow, or a leader
+    /// hands over.
     pub async fn produce(&self, params: ProduceParams) -> ProduceResult {
         let appends = &params.partitions;
         if let Some(error) =
@@ -81,6 +82,7 @@ impl ReplicaWriter {
                 Err(error) => PartitionAppendResult::rejected(error),
                 Ok(admitted)
                     if self.env.tasks.workers().is_some_and(Workers::are_crowded)
+                        || admitted.partition.is_handing_over()
                         || admitted.partition.check_disk_for_write().is_err() =>
                 {
                     Box::pin(context.append_in_turn(admitted)).await
@@ -212,6 +214,7 @@ impl ProduceContext<'_> {
         admitted: AdmittedBatch<'_>,
         checked: Result<CheckedBatch, BatchError>,
     ) -> PartitionAppendResult {
+        admitted.partition.wait_for_handover().await;
         let disk = admitted.partition.disk().clone();
         let mut turn = disk.append_turn().await;
         // A transaction's batch has been refused its verification, and its producer always retries.

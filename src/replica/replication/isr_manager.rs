@@ -3,12 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use crate::partition::{IsrProposal, IsrStep, PROPOSAL_RETRY_DELAY, Partition, ProposalOutcome};
+use crate::disks::Disks;
+use crate::partition::{
+    CATCH_UP_MAX, IsrProposal, IsrStep, PROPOSAL_RETRY_DELAY, Partition, ProposalOutcome,
+};
 use crate::topics::TopicTable;
 use ottla_base::common::{TopicId, lock};
 use ottla_base::env::{Clock, Instant, release_woken_task};
@@ -24,19 +28,22 @@ pub type AlterPartitionCallback = Box<
 /// The number of proposals in one request.
 const PROPOSALS_MAX: usize = 2_000;
 const LAG_CHECKS_PER_LIMIT: u32 = 4;
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 pub struct IsrManager {
     clock: Clock,
     topics: Arc<TopicTable>,
+    disks: Arc<Disks>,
     /// The partitions whose ISR is not settled.
     watched: Mutex<BTreeMap<(TopicId, i32), Arc<Partition>>>,
     has_work: Notify,
 }
 
 impl IsrManager {
-    pub(crate) fn new(clock: &Clock, topics: &Arc<TopicTable>) -> Self {
+    pub(crate) fn new(topics: &Arc<TopicTable>, disks: &Arc<Disks>) -> Self {
         Self {
-            clock: clock.clone(),
+            clock: disks.clock.clone(),
+            disks: disks.clone(),
             topics: topics.clone(),
             watched: Mutex::default(),
             has_work: Notify::new(),
@@ -47,6 +54,31 @@ impl IsrManager {
         lock(&self.watched).insert((partition.topic_id, partition.index), partition.clone());
         self.has_work.notify_one();
         release_woken_task();
+    }
+
+    /// Lets leaders acknowledge `acks=1` by themselves until the wall time `time_ms`.
+    pub fn trust_leaderships_until(&self, time_ms: i64) {
+        self.disks.awake_until_ms.store(time_ms, Ordering::Relaxed);
+    }
+
+    /// Has the writes that wait for a confirmation of their leader look again.
+    pub fn wake_unconfirmed_writes(&self) {
+        self.topics.local_partitions().iter().for_each(Partition::reconfigure);
+    }
+
+    /// From now on `acks=1` waits for the followers. Completes when they have what was acknowledged
+    /// before, or after a second. If they all stop too, there will be no handover.
+    pub async fn prepare_stop(&self) {
+        self.disks.is_broker_stopping.store(true, Ordering::Relaxed);
+        let deadline = self.clock.deadline_in(CATCH_UP_MAX);
+        let partitions =
+            self.topics.local_partitions().into_iter().filter(Partition::is_responsive);
+        let mut ends =
+            Vec::from_iter(partitions.filter_map(|it| Some((it.unreplicated_end()?, it))));
+        while !ends.is_empty() && self.clock.now() < deadline {
+            self.clock.sleep(STOP_POLL_INTERVAL).await;
+            ends.retain(|(end, it)| it.is_responsive() && it.awaits_followers(*end));
+        }
     }
 
     /// Runs until the future is dropped. `lag_max` is `replica.lag.time.max.ms`.

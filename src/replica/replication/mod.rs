@@ -11,6 +11,8 @@ mod election_tests;
 mod follower;
 #[cfg(test)]
 mod full_disk_tests;
+#[cfg(test)]
+mod handover_tests;
 mod isr_manager;
 #[cfg(test)]
 mod tests;

@@ -14,15 +14,12 @@ use crate::log_dirs::{
 use crate::partition::{
     FlushScope, LogPolicy, Partition, PartitionCloseReason, ReplicaRole, flushes_every_append,
 };
-use crate::replication::ReplicaFollower;
+use crate::replication::{IsrManager, ReplicaFollower};
 use ottla_base::common::{BrokerId, Offset, TopicId, TopicPartition, lock};
 use ottla_base::env::{Clock, Env};
 use ottla_base::telemetry::Metrics;
-use ottla_config::{BucketUse, IgnoredSetting, TopicConfig};
-use ottla_metadata::{
-    ConfigResourceType, Image, MetadataDelta, PartitionChange, SCHEMAS_TOPIC, TXN_TOPIC,
-    TopicImage, is_internal_topic,
-};
+use ottla_config::TopicConfig;
+use ottla_metadata::{Image, MetadataDelta, PartitionChange, TopicImage};
 use ottla_storage::DiskError;
 
 /// The warning about logs of unknown partitions names this many.
@@ -33,55 +30,19 @@ const CREATION_BATCH: usize = 64;
 /// Serializes every change to the set of replicas on this broker.
 pub struct ReplicaLifecycle {
     broker_id: BrokerId,
-    schemas_topic: Option<&'static str>,
+    pub(super) schemas_topic: Option<&'static str>,
     clock: Clock,
     metrics: Arc<Metrics>,
-    topics: Arc<TopicTable>,
+    pub(super) topics: Arc<TopicTable>,
     log_dirs: Arc<LogDirectories>,
     pub(crate) mover: Arc<ReplicaMover>,
     pub(crate) follower: Arc<ReplicaFollower>,
+    pub(crate) isr_manager: Arc<IsrManager>,
     /// This lock is held during every change, even one that does not use the value.
     unclaimed: Mutex<UnclaimedLogs>,
-    flushed_topics: Mutex<FlushedTopics>,
+    pub(super) flushed_topics: Mutex<FlushedTopics>,
     /// The broker's defaults have changed since the last delta.
-    has_new_defaults: AtomicBool,
-}
-
-/// The state of groups, transactions and schemas is always backed up. A node that only
-/// reads a bucket downloads that state, and treats all other topics as tiered ones without a cleanup.
-fn settle_bucket_use(config: &mut TopicConfig, topic: &str) {
-    let is_state = is_internal_topic(topic) || topic == SCHEMAS_TOPIC;
-    match config.bucket_use {
-        BucketUse::ReadOnly if !is_state => {
-            config.remote_storage_enable = true;
-            config.cleanup_policy.delete = false;
-            config.cleanup_policy.compact = false;
-        }
-        BucketUse::ReadOnly => {}
-        _ if is_state && config.has_remote_store => config.bucket_use = BucketUse::Backup,
-        _ => {}
-    }
-}
-
-fn is_flushed_by_override(image: &Image, topic: &str) -> bool {
-    let value = image.topic_configs(topic).and_then(|it| it.get("flush.messages"));
-    value.is_some_and(|it| it.trim().parse().is_ok_and(|count: i64| count <= 1))
-}
-
-/// Whether every append to `__transaction_state` is flushed, because a transaction may need that of
-/// a follower. A sole broker flushes only for the transactions that have a flushed topic (D52).
-fn flushes_txn_state(image: &Image) -> bool {
-    let mut topics = image.configs_of(ConfigResourceType::Topic);
-    image.has_several_brokers() && topics.any(|(it, _)| is_flushed_by_override(image, &it.name))
-}
-
-/// Whether [`flushes_txn_state`] may have changed. This does not look at all topics.
-fn affects_txn_flushes(delta: &MetadataDelta) -> bool {
-    let is_switched = |topic: &str| {
-        is_flushed_by_override(&delta.before, topic) != is_flushed_by_override(&delta.after, topic)
-    };
-    delta.before.has_several_brokers() != delta.after.has_several_brokers()
-        || delta.changed_configs().any(|it| is_switched(&it.name))
+    pub(super) has_new_defaults: AtomicBool,
 }
 
 impl ReplicaLifecycle {
@@ -103,6 +64,7 @@ impl ReplicaLifecycle {
             log_dirs: log_dirs.clone(),
             mover: Arc::new(ReplicaMover::new(env, topics, log_dirs)),
             follower: follower.clone(),
+            isr_manager: Arc::new(IsrManager::new(topics, &log_dirs.disks)),
             unclaimed: Mutex::new(unclaimed),
             flushed_topics: Mutex::default(),
             has_new_defaults: AtomicBool::new(false),
@@ -120,6 +82,9 @@ impl ReplicaLifecycle {
     pub fn apply_delta(&self, delta: &MetadataDelta) {
         let mut unclaimed = lock(&self.unclaimed);
         let is_startup = delta.is_initial();
+        if is_startup || delta.deleted_topics().next().is_some() {
+            unclaimed.delete_logs_of_deleted_topics(&self.log_dirs, &delta.after);
+        }
         let mut topics = self.topics.snapshot();
         for deleted in delta.deleted_topics() {
             lock(&self.flushed_topics).remove(deleted.id);
@@ -172,20 +137,23 @@ impl ReplicaLifecycle {
             unclaimed.set_aside_unassigned(&self.log_dirs, topic, delta);
         }
         if is_startup {
-            self.follower.cut_damaged_mirrors(self.topics.local_partitions());
-        }
-        let unclaimed_count = unclaimed.partition_count();
-        if is_startup && unclaimed_count > 0 {
-            tracing::warn!(
-                strays = unclaimed_count,
-                first = unclaimed.first_partitions(STRAYS_NAMED_MAX),
-                "logs that belong to no known partition are left untouched"
-            );
+            self.finish_startup(&unclaimed);
         }
         self.log_dirs.schedule_entry_sync();
         // A directory may have failed after a replica was created in it, but before that replica
         // was visible in the table.
         self.log_dirs.drop_offline_logs();
+    }
+
+    fn finish_startup(&self, unclaimed: &UnclaimedLogs) {
+        self.follower.cut_damaged_mirrors(self.topics.local_partitions());
+        if unclaimed.partition_count() > 0 {
+            tracing::warn!(
+                strays = unclaimed.partition_count(),
+                first = unclaimed.first_partitions(STRAYS_NAMED_MAX),
+                "logs that belong to no known partition are left untouched"
+            );
+        }
     }
 
     fn list_flushed_topics(&self, delta: &MetadataDelta, reconfigured: Vec<Arc<Topic>>) {
@@ -301,95 +269,6 @@ impl ReplicaLifecycle {
             self.delete_replica(&partition);
         }
         self.metrics.remove_topic(&topic.name);
-    }
-
-    /// The topics whose config may change with `delta`.
-    fn reconfigured_topics(&self, delta: &MetadataDelta) -> Vec<Arc<Topic>> {
-        let mut topics: Vec<Arc<Topic>> = Vec::new();
-        if self.has_new_defaults.swap(false, Ordering::Relaxed) {
-            topics.extend(self.topics.snapshot().iter().cloned());
-        } else {
-            for resource in delta.changed_configs() {
-                if matches!(resource.kind, ConfigResourceType::Topic) {
-                    topics.extend(self.topics.by_name(&resource.name).as_deref().cloned());
-                }
-            }
-            if let Some(name) = delta.after.schemas_topic().xor(delta.before.schemas_topic()) {
-                topics.extend(self.topics.by_name(name).as_deref().cloned());
-            }
-            if affects_txn_flushes(delta) {
-                topics.extend(self.topics.by_name(TXN_TOPIC).as_deref().cloned());
-            }
-        }
-        topics.retain(|topic| !topic.is_deleted());
-        topics
-    }
-
-    /// One delta can change both an ISR and its minimum size. A leader that paired the old one of
-    /// either with the new one of the other could commit records that an eligible replica lacks. So
-    /// the higher minimum holds until the roles have been applied. Returns the configs that lower it.
-    fn reconfigure_ahead_of_roles(
-        &self,
-        topics: &[Arc<Topic>],
-        image: &Image,
-    ) -> Vec<(Arc<Topic>, TopicConfig)> {
-        let mut configs = Vec::new();
-        for topic in topics {
-            let config = self.resolve_config(&topic.name, image, &topic.config().ignored_settings);
-            if !flushes_every_append(&config) {
-                lock(&self.flushed_topics).remove(topic.id);
-            }
-            configs.push(config);
-        }
-        if !topics.is_empty() {
-            self.store_flushed_topics();
-        }
-        let mut deferred = Vec::new();
-        for (topic, mut config) in topics.iter().zip(configs) {
-            let old = topic.config();
-            if config.min_insync_replicas < old.min_insync_replicas {
-                deferred.push((topic.clone(), config.clone()));
-                config.min_insync_replicas = old.min_insync_replicas;
-            }
-            self.reconfigure_topic(topic, config);
-        }
-        deferred
-    }
-
-    fn reconfigure_topic(&self, topic: &Topic, config: TopicConfig) {
-        topic.set_config(config);
-        for partition in topic.local_partitions() {
-            partition.reconfigure();
-            self.flush_if_waiting(&partition);
-        }
-    }
-
-    /// Applies a topic's overrides to the broker's defaults, and warns about each ignored setting
-    /// that is not in `reported`.
-    fn resolve_config(
-        &self,
-        topic: &str,
-        image: &Image,
-        reported: &[IgnoredSetting],
-    ) -> TopicConfig {
-        let defaults = self.topics.defaults();
-        let overrides = image.topic_configs(topic).into_iter().flat_map(|it| it.iter());
-        let mut config = defaults.with_stored(overrides.map(|(key, value)| (&**key, &**value)));
-        // This broker may lead the topic for the registry of others.
-        if self.schemas_topic.or_else(|| image.schemas_topic()) == Some(topic) {
-            config.keep_schemas();
-        }
-        settle_bucket_use(&mut config, topic);
-        if topic == TXN_TOPIC && flushes_txn_state(image) {
-            config.flush_messages = 1;
-        }
-        for ignored in &config.ignored_settings {
-            if !reported.contains(ignored) && !defaults.ignored_settings.contains(ignored) {
-                let IgnoredSetting { name: key, value, reason, fallback } = ignored;
-                tracing::warn!(topic, key, value, reason, %fallback, "topic setting ignored");
-            }
-        }
-        config
     }
 
     /// Returns the replica that has lost its slot, if any.
@@ -524,7 +403,11 @@ impl ReplicaLifecycle {
     fn apply_role(&self, partition: &Arc<Partition>, change: &PartitionChange<'_>) {
         let role = ReplicaRole::for_broker(change.after, self.broker_id);
         let assigned_id = role.directory_id;
+        let is_handing_over = role.is_elected && !change.after.successors.is_empty();
         partition.apply_role(role);
+        if is_handing_over {
+            self.isr_manager.watch(partition);
+        }
         // The mover must see the new role, which may have ended the replica's damage. One that counted
         // on its bucket reports its damage once it has company or has lost the leadership.
         let dir = self.log_dirs.get(partition.dir_index());
@@ -563,7 +446,7 @@ impl ReplicaLifecycle {
 
     /// With `flush.messages=1`, records left unflushed by a crash or by an earlier config hold back
     /// the high watermark. The next append would flush them, but it may never come.
-    fn flush_if_waiting(&self, partition: &Arc<Partition>) {
+    pub(super) fn flush_if_waiting(&self, partition: &Arc<Partition>) {
         let may_wait = || !partition.is_responsive() || partition.is_waiting_for_flush();
         if flushes_every_append(&partition.config()) && may_wait() {
             self.log_dirs.schedule_flush(partition, FlushScope::WholeLog);

@@ -9,6 +9,7 @@ use crate::housekeeping::HousekeepingIntervals;
 use crate::produce::ProduceResult;
 use crate::testing::*;
 use ottla_base::common::NO_TIMESTAMP;
+use ottla_protocol::records::metadata::RemoveTopicRecord;
 
 #[tokio::test(start_paused = true)]
 async fn a_recreated_topic_starts_empty() {
@@ -145,6 +146,39 @@ async fn a_segment_without_timestamps_is_as_old_as_its_file() {
     }
     node.replicas.housekeeper.delete_old_segments(0, NOW_MS, Duration::MAX);
     assert_eq!(start(), 2, "deletion stops at the first young segment");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_default_week_counts_from_the_arrival_of_an_old_record() {
+    const WEEK_MS: i64 = 604_800_000;
+    for (configs, start) in [(&[][..], 0), (&[("retention.ms", "604800000")], 1)] {
+        let node = TestNode::with_topic(configs);
+        node.append(timestamped_batch(&[(NOW_MS - 2 * WEEK_MS, "replayed")])).await;
+        let path = std::path::Path::new("/data/t-0/00000000000000000000.log");
+        node.env.files.set_modified_ms(path, NOW_MS).unwrap();
+        let start_at = |now_ms| {
+            node.replicas.housekeeper.delete_old_segments(0, now_ms, Duration::MAX);
+            node.partition(0).offsets().unwrap().log_start
+        };
+        assert_eq!([NOW_MS + WEEK_MS, NOW_MS + WEEK_MS + 1].map(start_at), [start, 1]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restart_deletes_the_logs_of_a_deleted_topic_but_not_those_of_an_unknown_one() {
+    for is_deleted in [true, false] {
+        let node = TestNode::with_topic(&[]);
+        node.append(batch(&["a"])).await;
+        node.replicas.lifecycle.close(7).unwrap();
+        let mut node = TestNode::with_files(node.stop().await);
+        let deletion = RemoveTopicRecord { topic_id: Uuid::from_u128(1) }.into();
+        node.apply([topic_record(), deletion].into_iter().filter(|_| is_deleted));
+        node.wait_until_idle().await;
+        let entries = node.env.files.list(std::path::Path::new("/data")).unwrap();
+        let is_kept =
+            entries.iter().any(|it| it.name.starts_with("t-0") && !it.name.ends_with("-delete"));
+        assert_eq!(is_kept, !is_deleted);
+    }
 }
 
 #[tokio::test(start_paused = true)]

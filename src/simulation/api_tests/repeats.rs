@@ -68,15 +68,17 @@ fn a_reassignment_is_repeated_up_to_a_size() {
         // A move to a broker that has stopped stays in progress.
         start_second_broker(node).await.shut_down(Duration::from_secs(30)).await.unwrap();
         let client = DispatchClient::unrestricted(node);
+        client.call(&super::create_request("moving", 1), 7).await;
         let replicas = Some(vec![BrokerId(1), BrokerId(2)]);
         let topic = ReassignableTopic::default()
-            .with_name(TopicName(text("t")))
+            .with_name(TopicName(text("moving")))
             .with_partitions(vec![ReassignablePartition::default().with_replicas(replicas)]);
         let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
         assert_eq!(client.call(&request, 0).await.responses[0].partitions[0].error_code, 0);
 
         for (count, expected) in [(31, (0, 31)), (50_000, (0, 50_000)), (150_000, (42, 0))] {
-            let topic = ListPartitionReassignmentsTopics::default().with_name(TopicName(text("t")));
+            let topic =
+                ListPartitionReassignmentsTopics::default().with_name(TopicName(text("moving")));
             let topics = Some(vec![topic.with_partition_indexes(vec![0; count])]);
             let request = ListPartitionReassignmentsRequest::default().with_topics(topics);
             let response = client.call(&request, 0).await;

@@ -13,6 +13,8 @@ use crate::{Exception, ToolError, ToolResult, java};
 use ottla_protocol::error::ErrorCode;
 use ottla_security::acl::{Permission, ResourceType};
 
+const ANONYMOUS: &str = "User:ANONYMOUS";
+
 pub fn ensure_source_has_none(link: &mut Link) -> ToolResult {
     let fact = match describe_if_enabled(&mut link.source) {
         Ok(acls) if acls.is_empty() => return Ok(()),
@@ -22,6 +24,22 @@ pub fn ensure_source_has_none(link: &mut Link) -> ToolResult {
     Err(ToolError::message(format!(
         "{fact}, so the copy might be readable by more users. Add --acls to copy them, or --no-acls to go without."
     )))
+}
+
+/// Says so if the source keeps strangers out by other means than ACLs, which no mirror can copy.
+pub fn describe_other_protection(link: &mut Link) -> Option<String> {
+    let has_no_acls = calls::describe(&mut link.source, None).is_ok_and(|acls| acls.is_empty());
+    let fact = match (has_no_acls, link.source_needs_login) {
+        (true, _) => "The source has an authorizer, but shows no ACLs",
+        (false, true) if *link.principal == *ANONYMOUS => {
+            "The source needs a login, and the target does not"
+        }
+        (false, _) => return None,
+    };
+    Some(format!(
+        "{fact}, so the copy may be readable by more users. IAM policies and role bindings are not \
+         copied. Give the target logins and ACLs, or add --no-acls to go without."
+    ))
 }
 
 fn describe_if_enabled(admin: &mut Admin) -> Result<AclsByResource, Exception> {

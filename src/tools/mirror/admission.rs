@@ -109,6 +109,9 @@ pub fn admit(link: &mut Link, mode: Mode, options: &Options, out: &mut Output) -
     } else if adds_topics && !overview.is_test && !options.has("no-acls") {
         acls::ensure_source_has_none(link)?;
     }
+    if adds_topics && !overview.is_test && !options.has("no-acls") {
+        acls::describe_other_protection(link).into_iter().for_each(print_warning);
+    }
     close(link, &open_topics, &copies, out)
 }
 
@@ -219,5 +222,6 @@ pub fn declaration_of(
         synced_ms: synced_ms(&TopicPartition::new(name, it.partition_index)),
     });
     let declaration = SourceTopic::default().with_name(name.into()).with_topic_id(topic.topic_id);
-    declaration.with_partitions(partitions.collect())
+    let replica_count = target::replica_count(topic).try_into().unwrap_or(i16::MAX);
+    declaration.with_partitions(partitions.collect()).with_source_replica_count(replica_count)
 }

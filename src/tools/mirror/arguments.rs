@@ -44,6 +44,16 @@ pub fn registry(options: &Options, url: &str, config: &str) -> ToolResult<Regist
     RegistryClient::new(&mut properties).map_err(|error| explain(url, error.into()))
 }
 
+/// Whether the file of the option `config` has a SASL login or a certificate.
+pub fn has_login(options: &Options, config: &str) -> ToolResult<bool> {
+    let properties = properties(options, config)?;
+    let protocol = properties.get("security.protocol").unwrap_or_default().to_ascii_uppercase();
+    let has_key = ["ssl.keystore.location", "ssl.keystore.key"]
+        .iter()
+        .any(|it| properties.non_empty(it).is_some());
+    Ok(protocol.starts_with("SASL") || has_key)
+}
+
 fn properties(options: &Options, config: &str) -> ToolResult<ClientProperties> {
     let properties = options.value(config)?.map(ClientProperties::from_file).transpose();
     Ok(properties.map_err(|error| explain(config, error.into()))?.unwrap_or_default())

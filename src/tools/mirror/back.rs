@@ -12,10 +12,12 @@ use std::time::{Duration, Instant};
 use kafka_protocol::messages::CreatePartitionsRequest;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 
 use super::copier::{COMPARISON_INTERVAL, next_round};
 use super::groups::{Bounds, Precedence, Survey};
 use super::link::{Link, Offsets, is_transient};
+use super::plan::broker_setting;
 use super::progress::{ProgressLine, Status, erase_status, print_warning};
 use super::reader::{
     FETCH_BYTES, LogReader, PREFETCH_BYTES, Prefetched, Side, bytes_of, differing_records, prefetch,
@@ -201,9 +203,11 @@ impl WayBack {
             let new = CreatableTopic::default().with_name(topic_name(name));
             let result = match existing {
                 Some(_) => add_partitions(kafka, name, count),
-                None => {
-                    kafka.create_topic(new.with_num_partitions(count).with_replication_factor(-1))
-                }
+                None => replication_factor_for(kafka, topic).and_then(|factor| {
+                    kafka.create_topic(
+                        new.with_num_partitions(count).with_replication_factor(factor),
+                    )
+                }),
             };
             match result {
                 Ok(()) => has_created = true,
@@ -463,6 +467,18 @@ impl WayBack {
             .for_each(|it| notices.warn_once(it));
         survey.check()
     }
+}
+
+/// As many replicas as `topic` has, as far as there are brokers, or -1 if Kafka's default is no less.
+fn replication_factor_for(
+    kafka: &mut Admin,
+    topic: &MetadataResponseTopic,
+) -> Result<i16, Exception> {
+    let wanted = target::replica_count(topic).min(kafka.cluster()?.nodes.len()) as i16;
+    // This user may lack the right to see the default.
+    let default = broker_setting(kafka, "default.replication.factor").ok().flatten();
+    let default = default.and_then(|it| it.parse().ok()).unwrap_or(1);
+    Ok(if wanted > default { wanted } else { -1 })
 }
 
 fn add_partitions(kafka: &mut Admin, name: &str, count: i32) -> Result<(), Exception> {

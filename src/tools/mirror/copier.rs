@@ -258,18 +258,15 @@ impl Copier {
     }
 
     fn warn_of_fewer_replicas(&mut self, topics: &Topics, names: &[&str]) -> Result<(), Exception> {
-        let factor = |topic: &MetadataResponseTopic| {
-            topic.partitions.first().map(|it| it.replica_nodes.len())
-        };
-        let node_count = self.link.target.cluster()?.nodes.len();
         let mut copies = self.link.target.describe_topics(names)?;
         copies.retain(|name, copy| {
-            let factors = factor(copy).zip(topics.get(name).and_then(factor));
-            factors.is_some_and(|(ours, theirs)| ours < theirs.min(node_count))
+            let is_known = copy.error_code == 0;
+            is_known
+                && topics.get(name).map(target::replica_count) > Some(target::replica_count(copy))
         });
         if !copies.is_empty() {
             self.link.notices.warn_once(format!(
-                "By the target's default.replication.factor, these have fewer replicas than at the source: {}.",
+                "By the target's brokers or its default.replication.factor, these have fewer replicas than at the source: {}.",
                 some_of(copies.keys())
             ));
         }

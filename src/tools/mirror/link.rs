@@ -108,6 +108,7 @@ pub struct Link {
     pub source: Admin,
     pub target: Admin,
     pub source_id: Arc<str>,
+    pub source_needs_login: bool,
     /// The user of this tool on an Ottla that is the target.
     pub principal: Arc<str>,
     pub selection: Selection,
@@ -133,6 +134,7 @@ impl Link {
             source,
             target,
             source_id: source_id.into(),
+            source_needs_login: arguments::has_login(options, "source-config")?,
             principal: Arc::default(),
             selection,
             notices: Notices::default(),

@@ -166,7 +166,7 @@ impl Plan {
         self.coming
             .extend((!tiered.is_empty()).then(|| format!("These will be tiered: {tiered}.")));
         self.coming.extend(notes);
-        self.staying.push("The topics' replicas, min.insync.replicas and throttles.".to_owned());
+        self.staying.push("The brokers of the topics' replicas, and their throttles.".to_owned());
         Ok(())
     }
 
@@ -233,6 +233,7 @@ impl Plan {
                 self.staying.push(format!("ACLs, which cannot be read. {}", cause.message))
             }
         }
+        self.staying.extend(acls::describe_other_protection(&mut self.link));
         self.staying.extend(acls::list_what_stays(&mut self.link));
     }
 
@@ -297,7 +298,7 @@ impl DiskUse {
     }
 }
 
-fn broker_setting(admin: &mut Admin, key: &str) -> Result<Option<String>, Exception> {
+pub(super) fn broker_setting(admin: &mut Admin, key: &str) -> Result<Option<String>, Exception> {
     let id = admin.node(RequestTarget::Any)?.id.to_string();
     let entries = admin.describe_configs(ResourceType::Broker, &[&id])?.remove(0)?;
     let entry = entries.into_iter().find(|it| it.name.as_str() == key);

@@ -8,7 +8,7 @@ use super::link::{Link, Notices, about, is_transient};
 use crate::Exception;
 use crate::admin::{Admin, ConfigEntry, RequestTarget, ResourceType, delete_config, set_config};
 use ottla_base::common::TopicName;
-use ottla_metadata::{REMOTE_STORAGE_KEY, SCHEMAS_TOPIC};
+use ottla_metadata::{MIN_ISR_KEY, REMOTE_STORAGE_KEY, SCHEMAS_TOPIC};
 use ottla_protocol::error::ErrorCode;
 
 const TOPICS_PER_REQUEST: usize = 500;
@@ -28,6 +28,9 @@ const INHERITED_PREFIXES: &[&str] = &[
     "compression.",
     "message.timestamp.",
 ];
+/// The source's default of these is taken over where it flushes more often than the target's.
+const FLUSH_KEYS: [&str; 2] = ["flush.messages", "flush.ms"];
+const UNCLEAN_ELECTION_KEY: &str = "unclean.leader.election.enable";
 /// The settings that are about one cluster's brokers and storage.
 const LOCAL_PREFIXES: &[&str] =
     &["min.insync.", "leader.replication.", "follower.replication.", "remote.", "local.retention."];
@@ -80,6 +83,15 @@ pub struct SettingsResult {
 
 fn has_prefix(key: &str, prefixes: &[&str]) -> bool {
     prefixes.iter().any(|prefix| key.starts_with(prefix))
+}
+
+/// Whether the source's value keeps records safe in a way that the target's default may not.
+fn is_safer(key: &str, theirs: &Setting, ours: &Setting) -> bool {
+    if key == UNCLEAN_ELECTION_KEY {
+        return theirs.value == "false";
+    }
+    let interval = |it: &Setting| it.value.parse().unwrap_or(i64::MAX);
+    FLUSH_KEYS.contains(&key) && interval(theirs) < i64::MAX && interval(theirs) <= interval(ours)
 }
 
 impl Settings {
@@ -152,7 +164,9 @@ impl Settings {
         let mut changes = Changes::new();
         for (key, theirs) in &self.values {
             let Some(ours) = target.values.get(key) else { continue };
-            let is_wanted = theirs.is_override || has_prefix(key, INHERITED_PREFIXES);
+            let is_wanted = theirs.is_override
+                || has_prefix(key, INHERITED_PREFIXES)
+                || is_safer(key, theirs, ours);
             if is_wanted
                 && (ours.value != theirs.value || (theirs.is_override && !ours.is_override))
             {
@@ -171,6 +185,16 @@ impl Settings {
             }
         }
         changes
+    }
+
+    /// The `min.insync.replicas` that a `target` with so many replicas lacks. A higher one there stays.
+    fn min_isr_for(&self, target: &Self, replica_count: usize) -> Option<usize> {
+        let (theirs, ours) =
+            (self.local_values.get(MIN_ISR_KEY)?, target.local_values.get(MIN_ISR_KEY)?);
+        let wanted: usize = theirs.value.parse().ok()?;
+        let possible = wanted.min(replica_count);
+        let is_chosen = theirs.is_override && !ours.is_override && possible == wanted;
+        (is_chosen || possible > ours.value.parse().ok()?).then_some(possible)
     }
 
     fn warn_of_unknown_keys(&self, target: &Self, notices: &Notices) {
@@ -203,11 +227,13 @@ pub fn copy(
     let mut results = BTreeMap::new();
     for names in names.chunks(TOPICS_PER_REQUEST) {
         let sides = read(&mut link.source, names)?.into_iter().zip(read(&mut link.target, names)?);
+        let copies = link.target.describe_topics(names)?;
         for (name, (theirs, ours)) in names.iter().zip(sides) {
+            let replica_count = copies.get(*name).map_or(0, super::target::replica_count);
             let result = ours.and_then(|ours| {
                 let tiered = theirs.as_ref().ok().filter(|it| it.wants_tiering(name, tiering));
                 let changes = tiered.map(|it| it.tiering_for(&ours)).unwrap_or_default();
-                let result = copy_topic(link, name, theirs, &ours, retention)?;
+                let result = copy_topic(link, name, theirs, &ours, retention, replica_count)?;
                 let is_tiered = tier_topic(link, name, &changes)? || ours.is_tiered();
                 Ok(SettingsResult { is_tiered, ..result })
             });
@@ -240,6 +266,7 @@ fn copy_topic(
     theirs: Result<Settings, Exception>,
     ours: &Settings,
     retention: Retention,
+    replica_count: usize,
 ) -> Result<SettingsResult, Exception> {
     let mut result = SettingsResult::default();
     let mut theirs = match theirs {
@@ -261,7 +288,10 @@ fn copy_topic(
     result.tombstone_retention_ms = retention_ms.filter(|_| known.is_compacted());
     result.batch_bytes_max = known.get("max.message.bytes").and_then(|it| it.parse().ok());
     theirs.warn_of_unknown_keys(ours, &link.notices);
-    let changes = Vec::from_iter(theirs.changes_for(ours).iter().map(|(key, value)| match value {
+    let mut changes = theirs.changes_for(ours);
+    let min_isr = theirs.min_isr_for(ours, replica_count);
+    changes.extend(min_isr.map(|it| (MIN_ISR_KEY.to_owned(), Some(it.to_string()))));
+    let changes = Vec::from_iter(changes.iter().map(|(key, value)| match value {
         Some(value) => set_config(key, value),
         None => delete_config(key),
     }));
@@ -312,10 +342,17 @@ mod tests {
     #[test]
     fn overrides_are_copied_and_so_are_the_defaults_that_decide_what_is_kept() {
         for (source, target, expected) in [
-            ("retention.ms=-1 flush.ms=1", "retention.ms=7 flush.ms=2", "retention.ms=-1"),
+            ("retention.ms=-1 flush.ms=3", "retention.ms=7 flush.ms=2", "retention.ms=-1"),
+            ("flush.messages=1", "flush.messages=9", "flush.messages=1"),
+            ("flush.messages=1", "!flush.messages=1", ""),
+            (
+                "unclean.leader.election.enable=false",
+                "unclean.leader.election.enable=true",
+                "unclean.leader.election.enable=false",
+            ),
             ("retention.ms=7", "retention.ms=7", ""),
             ("!flush.ms=1 !unknown=1", "flush.ms=1", "flush.ms=1"),
-            ("flush.ms=1", "!flush.ms=2 !own=1", "flush.ms="),
+            ("flush.ms=3", "!flush.ms=2 !own=1", "flush.ms="),
             (
                 "retention.ms=5 local.retention.ms=2",
                 "retention.ms=9 !local.retention.ms=7",
@@ -333,6 +370,31 @@ mod tests {
             let changes =
                 changes.map(|(key, value)| format!("{key}={}", value.unwrap_or_default()));
             assert_eq!(String::from_iter(changes), expected, "{source}");
+        }
+    }
+
+    #[test]
+    fn a_copy_gets_the_minimum_isr_of_its_source_as_far_as_its_replicas_allow() {
+        #[rustfmt::skip]
+        let table = [
+            // source  target  replicas
+            ("2",      "1",    3, Some(2)),
+            ("3",      "1",    2, Some(2)),
+            ("!2",     "1",    1, None),
+            ("!2",     "2",    3, Some(2)),
+            ("!1",     "2",    3, Some(1)),
+            ("1",      "2",    3, None),
+            ("!2",     "!3",   3, None),
+        ];
+        let with = |it: &str| {
+            settings(&format!("{}{MIN_ISR_KEY}={}", &it[..it.len() - 1], &it[it.len() - 1..]))
+        };
+        for (source, target, replica_count, expected) in table {
+            assert_eq!(
+                with(source).min_isr_for(&with(target), replica_count),
+                expected,
+                "{source} {target}"
+            );
         }
     }
 

@@ -12,6 +12,7 @@ use super::link::Selection;
 use super::progress::print_warning;
 use crate::Exception;
 use crate::admin::{Admin, AttemptError, RequestTarget, single_result, topic_name};
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use ottla_base::common::{IntoBTree, Offset, TopicPartition};
 use ottla_protocol::api::ApiKey;
 use ottla_protocol::error::ErrorCode;
@@ -185,4 +186,9 @@ pub fn epoch_end(
     let row = single_result(single_result(response.topics)?.partitions)?;
     Exception::check(row.error_code, None).map_err(AttemptError::by_code)?;
     Ok((row.end_offset >= 0).then_some(row.end_offset))
+}
+
+/// The number of replicas, leaving out those that a reassignment has added to some partitions.
+pub fn replica_count(topic: &MetadataResponseTopic) -> usize {
+    topic.partitions.iter().map(|it| it.replica_nodes.len()).min().unwrap_or(0)
 }

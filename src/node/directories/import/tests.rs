@@ -59,6 +59,7 @@ fn config(kind: i8, resource: &str, name: &str, value: Option<&str>) -> Vec<u8> 
         resource_name: resource.into(),
         name: name.into(),
         value: value.map(Into::into),
+        ..Default::default()
     };
     encode(record.into())
 }

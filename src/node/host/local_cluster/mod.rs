@@ -116,6 +116,7 @@ impl LocalCluster {
     /// A node could not make something durable. It recovers as after a crash.
     pub async fn shut_down(mut self) -> Result<(), NodeError> {
         let turn = self.nodes.take_turn().await;
+        self.nodes.prepare_stop().await;
         self.nodes.close();
         drop(turn);
         self.nodes.wait_until_stopped().await;

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
+use futures_util::future::join_all;
 use serde::Serialize;
 use tokio::sync::{Barrier, watch};
 
@@ -173,6 +174,15 @@ impl LocalNodes {
     /// A test's call must not lose a node halfway.
     pub(super) async fn take_turn(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
         Some(self.test_control.as_ref()?.take_turn().await)
+    }
+
+    /// Lets the followers catch up while all nodes still run, because any of them may lead next.
+    pub(super) async fn prepare_stop(&self) {
+        let unpaused = self.nodes.iter().filter(|node| !self.is_paused(node));
+        let brokers = Vec::from_iter(unpaused.filter_map(|node| {
+            Some(node.running().as_ref()?.servers.broker.as_ref()?.broker.clone())
+        }));
+        join_all(brokers.iter().map(|it| it.replicas.isr_manager.prepare_stop())).await;
     }
 
     /// Begins to shut all nodes down, for good.

@@ -28,6 +28,7 @@ mod distance_scenarios;
 mod election_scenarios;
 mod findings;
 mod growth;
+mod handover_scenarios;
 mod health_scenarios;
 mod history_scenarios;
 mod hosts;

@@ -75,7 +75,7 @@ impl SimCluster {
         topics::produce(&mut self.insisting_client(), topic_id, 0).await;
     }
 
-    async fn wait_for_other_leader(&self, limit: Duration, old: NodeId) {
+    pub async fn wait_for_other_leader(&self, limit: Duration, old: NodeId) {
         let has_moved = |it: &Self| watched_partition(&it.image()).leader != Some(BrokerId(old));
         self.wait_until(limit, "another broker leads", has_moved).await;
         assert_ne!(self.leader(), old);
@@ -381,6 +381,19 @@ fn deleted_records_are_gone_on_the_followers_when_the_response_arrives() {
     run(three_brokers(3, 2), async |cluster| {
         let topic_id = cluster.fill_topic("t").await;
         let start = cluster.delete_records(topic_id).await;
+        for node in BROKERS {
+            assert_eq!(cluster.offsets(node, topic_id).start_offset, start, "broker {node}");
+        }
+    });
+}
+
+#[test]
+fn no_replica_gets_deleted_records_back_in_a_crash() {
+    run(three_brokers(3, 2), async |cluster| {
+        let topic_id = cluster.fill_topic("t").await;
+        let start = cluster.delete_records(topic_id).await;
+        cluster.kill(&BROKERS).await;
+        cluster.start_complete().await;
         for node in BROKERS {
             assert_eq!(cluster.offsets(node, topic_id).start_offset, start, "broker {node}");
         }

@@ -403,8 +403,16 @@ fn evicted_records_are_refused_and_a_whole_tiered_topic_becomes_a_plain_one() {
         records.push(FeatureLevelRecord { name, feature_level: 1 }.into());
         records.push(RemoteStateRecord { generation: 1, ..Default::default() }.into());
         let (name, value) = (ottla_metadata::REMOTE_STORAGE_KEY.into(), Some("true".into()));
-        records
-            .push(ConfigRecord { resource_type: 2, resource_name: "t".into(), name, value }.into());
+        records.push(
+            ConfigRecord {
+                resource_type: 2,
+                resource_name: "t".into(),
+                name,
+                value,
+                ..Default::default()
+            }
+            .into(),
+        );
         disk.format("/1", 1, 1);
         disk.add_partition("/1", BROKER_EPOCH);
         let head = "version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ";

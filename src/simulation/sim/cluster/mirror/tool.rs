@@ -42,8 +42,12 @@ async fn call(
 pub async fn change_topic(client: &ClusterClient, operation: MirrorOperation, leader_epoch: i32) {
     tracing::info!(?operation);
     let partitions = vec![SourcePartition { leader_epoch, synced_ms: 0 }];
-    let topic =
-        SourceTopic { name: TOPIC.into(), topic_id: TOPIC_ID, partitions, replication_factor: 0 };
+    let topic = SourceTopic {
+        name: TOPIC.into(),
+        topic_id: TOPIC_ID,
+        partitions,
+        ..SourceTopic::default()
+    };
     let request = operation.request().with_source_cluster_id("old".into()).with_topics(vec![topic]);
     let any_broker = || client.brokers[client.below(client.brokers.len())];
     while call(client, any_broker(), request.clone()).await.is_none_or(|it| it.error_code != 0) {

@@ -1,5 +1,5 @@
-//! Gives the coordinators' topics three replicas where there are three brokers, unless the operator
-//! has set their replication factor (decision D19).
+//! Gives topics three replicas as brokers join, unless somebody has chosen their number (D19). The
+//! coordinators' topics go by this broker's settings, and the others by their `wanted_replicas`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,8 +11,8 @@ use super::handlers::Call;
 use ottla_base::common::BrokerId;
 use ottla_config::BrokerConfig;
 use ottla_metadata::{
-    ConfigResourceType, GROUP_TOPIC, Image, PartitionRegistration, SCHEMAS_TOPIC, SHARE_TOPIC,
-    TXN_TOPIC, TopicImage,
+    ConfigResourceType, DEFAULT_REPLICATION_FACTOR, GROUP_TOPIC, Image, MIN_ISR_KEY, SCHEMAS_TOPIC,
+    SHARE_TOPIC, TXN_TOPIC, TopicImage,
 };
 use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
@@ -22,10 +22,12 @@ use ottla_protocol::messages::{
     AlterPartitionReassignmentsRequest, IncrementalAlterConfigsRequest,
 };
 
-const FACTOR: usize = 3;
-pub(super) const MIN_ISR_KEY: &str = "min.insync.replicas";
-/// The pause after a request, so that one that keeps failing does not occupy the controller.
+const FACTOR: usize = DEFAULT_REPLICATION_FACTOR as usize;
+/// The pause after each look at all partitions, so that neither that nor a request that keeps failing
+/// occupies a node.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// This many reassignments fit one batch of the metadata log.
+const PARTITIONS_PER_REQUEST_MAX: usize = 1_000;
 
 /// The replication factor that the internal topic `name` should have now, or `None` if it is set.
 pub(super) fn automatic_factor(name: &str, config: &BrokerConfig, image: &Image) -> Option<usize> {
@@ -66,8 +68,8 @@ fn has_grown(topic: &TopicImage) -> bool {
 }
 
 impl Broker {
-    /// Adds replicas to the internal partitions that this broker leads, until the future is dropped.
-    pub async fn grow_internal_topics(self: Arc<Self>) {
+    /// Adds replicas to the partitions that this broker leads, until the future is dropped.
+    pub async fn grow_topics(self: Arc<Self>) {
         let mut applied = self.applied_metadata.applied_offset();
         let mut seen_growths = [(TXN_TOPIC, false), (SHARE_TOPIC, false)];
         loop {
@@ -77,11 +79,9 @@ impl Broker {
                 self.env.clock.sleep(RETRY_PAUSE).await;
                 continue;
             }
-            let topics = [GROUP_TOPIC, TXN_TOPIC, SHARE_TOPIC, SCHEMAS_TOPIC]
-                .into_iter()
-                .filter_map(|name| self.plan_growth(name));
-            let topics: Vec<_> = topics.collect();
+            let topics = self.plan_growth();
             if topics.is_empty() {
+                self.env.clock.sleep(RETRY_PAUSE).await;
                 // The sender lives in `self`, so waiting cannot fail.
                 let _ = applied.changed().await;
                 continue;
@@ -128,36 +128,38 @@ impl Broker {
         Some(IncrementalAlterConfigsRequest::default().with_resources(vec![resource]))
     }
 
-    fn plan_growth(&self, name: &str) -> Option<ReassignableTopic> {
-        let image = self.image();
-        let topic = image.topic(name)?;
-        if !image.has_several_brokers() || has_grown(topic) {
-            return None;
-        }
-        let factor = automatic_factor(name, &self.config.load(), &image)?;
-        let partitions = topic.partitions.iter().filter_map(|(index, partition)| {
-            let is_due = partition.leader == Some(self.id)
-                && partition.replicas.len() < factor
-                && !partition.is_reassigning();
-            let replicas = is_due.then(|| grown_replicas(&image, *index, partition, factor))?;
-            Some(ReassignablePartition { partition_index: *index, replicas: Some(replicas) })
+    fn plan_growth(&self) -> Vec<ReassignableTopic> {
+        let (image, config) = (self.image(), self.config.load());
+        let brokers = usable_brokers(&image);
+        let mut room = if brokers.len() > 1 { PARTITIONS_PER_REQUEST_MAX } else { 0 };
+        let topics = image.topics().iter().filter_map(|topic| {
+            let internal_factor = automatic_factor(&topic.name, &config, &image);
+            let partitions = topic.partitions.iter().filter_map(|(index, partition)| {
+                let factor = internal_factor.unwrap_or(partition.wanted_replicas as usize);
+                let is_due = partition.leader == Some(self.id)
+                    && partition.replicas.len() < factor
+                    && !partition.is_reassigning()
+                    && brokers.iter().any(|id| !partition.replicas.contains(id));
+                let replicas = is_due.then(|| grown_replicas(&image, topic, *index, factor))?;
+                Some(ReassignablePartition { partition_index: *index, replicas: Some(replicas) })
+            });
+            let partitions = Vec::from_iter(partitions.take(room));
+            room -= partitions.len();
+            (!partitions.is_empty())
+                .then(|| ReassignableTopic { name: wire_str(&topic.name), partitions })
         });
-        let partitions: Vec<_> = partitions.collect();
-        (!partitions.is_empty()).then(|| ReassignableTopic { name: wire_str(name), partitions })
+        topics.collect()
     }
 }
 
 /// Adds brokers from racks that have no replica yet first, and for each partition other ones.
-fn grown_replicas(
-    image: &Image,
-    index: i32,
-    partition: &PartitionRegistration,
-    factor: usize,
-) -> Vec<i32> {
+fn grown_replicas(image: &Image, topic: &TopicImage, index: i32, factor: usize) -> Vec<i32> {
+    let partition = &topic.partitions[&index];
     let rack = |id: BrokerId| image.broker(id).and_then(|broker| broker.rack.as_deref());
     let mut candidates = usable_brokers(image);
     candidates.retain(|id| !partition.replicas.contains(id));
-    let start = index as usize % candidates.len().max(1);
+    // Topics of one partition must not all go to the same brokers.
+    let start = (usize::from(topic.id.0.as_bytes()[0]) + index as usize) % candidates.len().max(1);
     candidates.rotate_left(start);
     let mut replicas = partition.replicas.clone();
     while replicas.len() < factor && !candidates.is_empty() {

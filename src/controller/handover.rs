@@ -1,0 +1,74 @@
+//! A planned change of leader (D59). The controller names the successors, and the leader names one
+//! of them once that has all its records. Electing at once would lose those with `acks=1`.
+
+use super::election::LeaderElection;
+use super::health::others_in_sync;
+use super::partition_change::{PartitionChangeBuilder, target_of};
+use ottla_base::common::BrokerId;
+use ottla_metadata::{PartitionRegistration, Release, TopicImage};
+
+impl LeaderElection<'_> {
+    /// Whether the leader is to be asked. That of 0.5.0 would not answer, and a coordinator waits for
+    /// the whole ISR anyway.
+    fn can_hand_over(&self, topic: &TopicImage, partition: &PartitionRegistration) -> bool {
+        let Some(leader) = partition.leader.and_then(|id| self.image.broker(id)) else {
+            return false;
+        };
+        self.ended != Some(leader.id)
+            && self.image.has_online_replica(partition, leader.id)
+            && partition.isr.contains(&leader.id)
+            && Release::stated_in(&leader.features).is_some()
+            && !self.has_disk_trouble(partition, leader.id)
+            && !topic.is_internal()
+    }
+
+    /// Has one of the `successors` take over, which must all be in the ISR.
+    pub fn hand_over(
+        &self,
+        change: &mut PartitionChangeBuilder<'_>,
+        topic: &TopicImage,
+        successors: Vec<BrokerId>,
+    ) {
+        match successors.first() {
+            Some(first) if !self.can_hand_over(topic, &change.target) => change.set_leader(*first),
+            _ => change.target.successors = successors,
+        }
+    }
+
+    /// Who may take over from a leader that has to leave. It is nobody if that cannot be asked.
+    pub fn successors_of_leaving(
+        &self,
+        topic: &TopicImage,
+        partition: &PartitionRegistration,
+    ) -> Vec<BrokerId> {
+        if !self.can_hand_over(topic, partition) {
+            return Vec::new();
+        }
+        let mut successors = self.candidates_in_sync(partition);
+        successors.retain(|id| partition.leader != Some(*id));
+        // A replica that is being removed would have to hand over again.
+        let staying = target_of(partition);
+        if partition.is_reassigning() && successors.iter().any(|id| staying.contains(id)) {
+            successors.retain(|id| staying.contains(id));
+        }
+        successors
+    }
+
+    /// Takes the leader's answer. It names itself if no successor has caught up in time.
+    pub fn end_handover(
+        &self,
+        change: &mut PartitionChangeBuilder<'_>,
+        topic: &TopicImage,
+        next_leader: BrokerId,
+    ) {
+        let partition = change.current;
+        change.target.successors.clear();
+        let is_successor = partition.successors.contains(&next_leader)
+            && self.candidates_in_sync(partition).contains(&next_leader);
+        let Some(leader) = partition.leader.filter(|_| is_successor) else { return };
+        change.set_leader(next_leader);
+        if !self.is_acceptable_leader(partition, leader) {
+            self.set_isr(change, topic, others_in_sync(partition, leader));
+        }
+    }
+}
