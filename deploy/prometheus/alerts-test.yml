@@ -569,3 +569,18 @@ tests:
             exp_annotations:
               summary: The balancer cannot replace missing replicas. This node's log says why.
               runbook: docs/operate/balancer.md#when-it-does-nothing
+
+  - interval: 1m
+    input_series:
+      - series: ottla_metrics_withheld_series{job="ottla", instance="ill"}
+        values: "12x30"
+      - series: ottla_metrics_withheld_series{job="ottla", instance="well"}
+        values: "0x30"
+    alert_rule_test:
+      - alertname: OttlaMetricsWithheld
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: ottla, instance: ill, severity: warning }
+            exp_annotations:
+              summary: The scrape has no login, so the series of topics and groups are missing.
+              runbook: docs/operate/monitoring.md#with-logins-or-acls

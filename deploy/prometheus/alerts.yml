@@ -251,6 +251,14 @@ groups:
           summary: A running consumer is over 15 minutes behind. ottla_group_lag_seconds names its group.
           runbook: docs/operate/troubleshooting.md#a-consumer-lags-or-stops
 
+      - alert: OttlaMetricsWithheld
+        expr: ottla_metrics_withheld_series{job="ottla"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The scrape has no login, so the series of topics and groups are missing.
+          runbook: docs/operate/monitoring.md#with-logins-or-acls
+
       - alert: OttlaDiskRunsOut
         expr: ottla_log_directory_free_bytes{job="ottla"} / ottla_log_directory_capacity_bytes{job="ottla"} < 0.1
         for: 5m

@@ -6,5 +6,7 @@ rule_files:
   - alerts.yml
 scrape_configs:
   - job_name: ottla
+    # With logins or ACLs, only a user who may describe the cluster gets the series of topics and groups.
+    # basic_auth: { username: prometheus, password_file: /etc/prometheus/ottla-password }
     static_configs:
       - targets: ["localhost:9664"]

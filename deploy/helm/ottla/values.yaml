@@ -11,7 +11,6 @@ fullnameOverride: ""
 # The number of pods. Each is a broker, and its index is its node id.
 brokers: 3
 # How many of the first pods are also the quorum's voters: 1, 3 or 5. This cannot change later.
-# With 1, topics get one replica by default, however many brokers there are.
 controllers: 3
 # Fills new brokers, and replaces the replicas of dead ones.
 balancer: false
@@ -75,6 +74,8 @@ external:
 monitoring:
   # This and the alerts need the Prometheus Operator.
   podMonitor: false
+  # With SASL, a Secret with the `username` and `password` of a user who may describe the cluster. Without it, the lag gauges are missing.
+  existingSecret: ""
   # The texts of deploy/prometheus/alerts.yml and deploy/grafana/ottla.json, from --set-file.
   alerts: ""
   dashboard: ""

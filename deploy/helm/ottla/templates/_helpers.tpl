@@ -64,8 +64,7 @@ terminationMessagePolicy: FallbackToLogsOnError
 {{- $restricted := dict "readOnlyRootFilesystem" true "allowPrivilegeEscalation" false "capabilities" (dict "drop" (list "ALL")) }}
 securityContext: {{ mergeOverwrite $restricted (.Values.containerSecurityContext | default dict) | toJson }}
 args:
-  {{- $defaults := dict "default.replication.factor" (min 3 .Values.controllers) "min.insync.replicas" (min 2 .Values.controllers) }}
-  {{- range $key, $value := mergeOverwrite $defaults .Values.settings (include "ottla.settings" . | fromYaml) }}
+  {{- range $key, $value := mergeOverwrite dict .Values.settings (include "ottla.settings" . | fromYaml) }}
   {{- /* Only toJson prints a large number without an exponent. */}}
   - {{ printf "--set=%s=%s" $key (kindIs "string" $value | ternary $value (toJson $value)) | quote }}
   {{- end }}

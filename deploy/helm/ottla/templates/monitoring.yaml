@@ -9,6 +9,11 @@ spec:
   # The alerts and the dashboard expect the job `ottla`, and an instance that keeps its name in a restart.
   podMetricsEndpoints:
     - port: http
+      {{- with tpl (.Values.monitoring.existingSecret | default "") . }}
+      basicAuth:
+        username: { name: {{ quote . }}, key: username }
+        password: { name: {{ quote . }}, key: password }
+      {{- end }}
       relabelings:
         - { targetLabel: job, replacement: ottla }
         - { targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name] }
