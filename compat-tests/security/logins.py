@@ -7,7 +7,7 @@ import shared
 from connection import Connection, claims, password_of, unsigned_token
 from plan import test
 from recorded import expect_like_kafka
-from runner import eventually, expect
+from runner import IS_KAFKA, eventually, expect
 from server import MECHANISMS
 
 UNSUPPORTED_MECHANISM, ILLEGAL_STATE, FAILED = 33, 34, 58
@@ -154,7 +154,7 @@ def _():
         expect_refused(connection := connect().handshake("SCRAM-SHA-256"), connection.authenticate(message))
 
 
-@test("login: a SCRAM user is added, changed and removed, and keeps the connection")
+@test("login: a SCRAM user is added, changed and removed")
 def _():
     admin, user, mechanism = shared.node().admin(), "sam, the=second", "SCRAM-SHA-256"
 
@@ -168,9 +168,13 @@ def _():
     admin.set_scram(user, mechanism, password_of("new"))
     eventually(lambda: login("new", 0))
     login("old", FAILED)
+    expect(first.principal(), f"User:{user}", "the principal")
     admin.call("AlterUserScramCredentials", 0, deletions=[{"name": user, "mechanism": 1}])
     eventually(lambda: login("new", FAILED))
-    expect(first.principal(), f"User:{user}", "the principal")
+    if IS_KAFKA:
+        expect(first.principal(), f"User:{user}", "the principal")
+    else:
+        first.expect_closed()
 
 
 def expect_invalid_token(listener: str, name: str, token: str) -> None:

@@ -65,7 +65,7 @@ def partitions_spread() -> None:
     # A broker that a busy machine has fenced for a moment gets nothing, so each attempt has a topic of its own.
     def check() -> None:
         topic = ["--bootstrap-server", cluster.bootstrap([cluster.follower()]), "--topic", f"six-{next(numbers)}"]
-        tool("topics", *topic, "--create", "--partitions", 6)
+        tool("topics", *topic, "--create", "--partitions", 6, "--replication-factor", 1)
         described = eventually(lambda: tool("topics", *topic, "--describe"))
         leaders = Counter(re.findall(r"Leader: (\w+)\s+Replicas: \1\s+Isr: \1\s", described))
         expect(leaders, {"1": 2, "2": 2, "3": 2}, "partitions by leader")

@@ -54,6 +54,10 @@ final class OttlaLauncher implements Launcher {
         Properties settings = load(node(directory, id));
         if (Mode.isOneNode()) {
             settings = alone(directory, settings);
+        } else {
+            // The tests count on these defaults of Kafka.
+            settings.putIfAbsent("default.replication.factor", "1");
+            settings.putIfAbsent("min.insync.replicas", "1");
         }
         // Some tests expect this default of Kafka in every response. Unless it is set, Ottla shortens it while a group changes.
         settings.putIfAbsent("group.consumer.heartbeat.interval.ms", "5000");
