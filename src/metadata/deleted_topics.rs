@@ -19,8 +19,12 @@ impl Image {
         self.deleted_ids.push_back(id);
     }
 
-    /// This leaves out a topic that has come back with its id, as a mirror does.
+    /// This leaves out a topic that has come back with its id, as a mirror does. Recovered metadata
+    /// may have lost such a return, so it names none.
     pub fn deleted_topic_ids(&self) -> BTreeSet<TopicId> {
+        if self.was_recovered() {
+            return BTreeSet::new();
+        }
         let ids = self.deleted_ids.iter().copied();
         ids.filter(|id| self.topics.by_id(*id).is_none()).into_btree_set()
     }
@@ -37,7 +41,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use ottla_protocol::records::metadata::{RemoveTopicRecord, TopicRecord};
+    use ottla_protocol::records::metadata::{ProducerIdsRecord, RemoveTopicRecord, TopicRecord};
 
     #[test]
     fn a_snapshot_remembers_a_deletion_until_the_id_returns() {
@@ -52,6 +56,15 @@ mod tests {
         assert_eq!(copy.deleted_topic_ids(), [TopicId(topic_id)].into());
         copy.apply_record(&creation);
         assert!(copy.deleted_topic_ids().is_empty());
+    }
+
+    #[test]
+    fn recovered_metadata_vouches_for_no_deletion() {
+        let mut image = Image::default();
+        image.note_deletion(TopicId(Uuid::from_u128(7)));
+        let next_producer_id = Image::RECOVERY_PRODUCER_ID_GAP;
+        image.apply_record(&ProducerIdsRecord { next_producer_id, ..Default::default() }.into());
+        assert!(image.deleted_topic_ids().is_empty());
     }
 
     #[test]
