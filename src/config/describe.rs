@@ -309,10 +309,12 @@ fn canonical_value(key: &ConfigKey, text: &str) -> String {
 
 impl BrokerConfig {
     /// A sentence for each value of the operator that has no effect because a different one is
-    /// stored in the metadata log. None of them shows a value that may be a secret.
-    pub fn describe_overridden(&self) -> Vec<String> {
+    /// stored in the metadata log. None of them shows a value that may be a secret. The stored value of
+    /// the key `derived` is about to follow the operator's.
+    pub fn describe_overridden(&self, derived: Option<&str>) -> Vec<String> {
         let statics = &self.layers.statics;
-        let explicit = statics.iter().filter(|(name, ..)| statics.is_explicit(name));
+        let explicit =
+            statics.iter().filter(|(name, ..)| statics.is_explicit(name) && derived != Some(name));
         explicit
             .filter_map(|(name, text, origin)| self.describe_override(name, text, origin))
             .collect()

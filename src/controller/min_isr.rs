@@ -52,11 +52,10 @@ pub(super) fn pending_records(image: &Image, cx: &ControllerContext<'_>) -> Vec<
 
 /// Returns `None` if the stored value must stay.
 fn derive(image: &Image, cx: &ControllerContext<'_>) -> Option<(i32, MinIsrOrigin)> {
-    let has_default = match image.min_isr_origin() {
-        MinIsrOrigin::Operator => return None,
-        MinIsrOrigin::Unknown if image.stored_min_isr() > Some(1) => return None,
-        origin => origin == MinIsrOrigin::Default,
-    };
+    if !image.is_min_isr_derived() {
+        return None;
+    }
+    let has_default = image.min_isr_origin() == MinIsrOrigin::Default;
     let nodes = features_of_nodes(image, cx);
     // 0.5.0 states nothing of its file, and would apply the default to every partition.
     if nodes.iter().any(|features| Release::stated_in(features).is_none()) {

@@ -85,6 +85,15 @@ impl Image {
         self.configs(&ConfigResource::all_brokers())?.get(MIN_ISR_KEY)?.trim().parse().ok()
     }
 
+    /// Whether the stored value follows the nodes' files, and so overrides none of them.
+    pub fn is_min_isr_derived(&self) -> bool {
+        match self.min_isr_origin {
+            MinIsrOrigin::Operator => false,
+            MinIsrOrigin::Unknown => self.stored_min_isr() <= Some(1),
+            MinIsrOrigin::Default | MinIsrOrigin::Files => true,
+        }
+    }
+
     fn own_min_isr(&self, topic: &str) -> Option<usize> {
         self.topic_configs(topic)?.get(MIN_ISR_KEY)?.trim().parse().ok()
     }

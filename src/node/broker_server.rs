@@ -299,7 +299,7 @@ fn track_quotas(context: &NodeContext, committed: &Publisher) -> Arc<ClientQuota
 fn apply_stored_settings(context: &NodeContext, image: &Image) {
     let NodeContext { config, live_config, security, .. } = context;
     live_config.store(Arc::new(settings::with_dynamic(config, image)));
-    settings::warn_about_overridden(&live_config.load());
+    settings::warn_about_overridden(&live_config.load(), image);
     security.certificates.configure(&live_config.load());
 }
 

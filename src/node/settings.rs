@@ -8,7 +8,7 @@ use super::{MemoryBudget, descriptors};
 use ottla_base::common::{BrokerId, Quota, millis};
 use ottla_base::env::Net;
 use ottla_config::{BrokerConfig, ConfigMap};
-use ottla_metadata::{ConfigResource, Image, MetadataDelta};
+use ottla_metadata::{ConfigResource, Image, MIN_ISR_KEY, MetadataDelta};
 use ottla_net::{ConnectionLimit, ConnectionLimits, ConnectionSettings, ListenerInfo};
 use ottla_replica::{DirectorySettings, HousekeepingIntervals};
 
@@ -115,8 +115,9 @@ pub fn with_dynamic(config: &BrokerConfig, image: &Image) -> BrokerConfig {
 }
 
 /// Names the operator's values that stored ones override. A node does this once, at its start.
-pub fn warn_about_overridden(live_config: &BrokerConfig) {
-    for sentence in live_config.describe_overridden() {
+pub fn warn_about_overridden(live_config: &BrokerConfig, image: &Image) {
+    let derived = image.is_min_isr_derived().then_some(MIN_ISR_KEY);
+    for sentence in live_config.describe_overridden(derived) {
         tracing::warn!("{sentence}");
     }
 }

@@ -148,8 +148,9 @@ impl Startup {
             }
             check_remote_url(&context, &apis.committed_metadata.image())?;
             context.security.mark_caught_up();
-            settings::warn_about_overridden(&context.live_config.load());
-            check_acls_are_enforced(&apis.committed_metadata.image(), &context.config)?;
+            let image = apis.committed_metadata.image();
+            settings::warn_about_overridden(&context.live_config.load(), &image);
+            check_acls_are_enforced(&image, &context.config)?;
             Ok(None)
         };
         let broker = controller.finish_startup(rest).await?;

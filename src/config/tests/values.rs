@@ -361,7 +361,9 @@ fn a_static_value_that_a_different_stored_one_overrides_is_named_without_secrets
     let cluster =
         map(&[("min.insync.replicas", "1"), ("log.cleaner.threads", "2"), ("log.roll.ms", "9")]);
     let own = map(&[("log.retention.ms", "5"), (PASSWORD, "new-secret")]);
-    let sentences = config.with_dynamic(&cluster, &own).0.describe_overridden();
+    let (config, _) = config.with_dynamic(&cluster, &own);
+    let sentences = config.describe_overridden(None);
+    assert_eq!(config.describe_overridden(Some("min.insync.replicas")), sentences[..2]);
     let expected = |setting: &str, stored: &str, entity: &str| {
         format!(
             "{setting} has no effect, because the cluster stores `{stored}`; change that with \
