@@ -61,7 +61,7 @@ const TABS: &[Tab] = &[
         columns: &["User", "Mechanism", "Iterations"],
         right: AclOperation::Describe,
         rows: users,
-        command: "configs --alter --user alice --add-config 'SCRAM-SHA-256=[password=…]'",
+        command: "configs --alter --user alice --add-config-file alice.scram",
     },
     Tab {
         key: "quotas",
