@@ -1,6 +1,5 @@
 //! The methods that tests use to crash, fill and inspect the simulated file system.
 
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -183,14 +182,6 @@ impl SimFiles {
 
     pub fn counts(&self) -> FileOpCounts {
         self.state().counts
-    }
-
-    /// Sets a file's modification time.
-    pub fn set_modified(&self, path: &Path, modified_ms: i64) -> io::Result<()> {
-        let mut state = self.state();
-        let inode = state.find(path)?;
-        state.modified_ms.insert(inode, modified_ms);
-        Ok(())
     }
 }
 

@@ -401,6 +401,14 @@ impl SimFiles {
         Ok(state.modified_ms.get(&inode).copied())
     }
 
+    /// Sets a file's modification time.
+    pub fn set_modified(&self, path: &Path, modified_ms: i64) -> io::Result<()> {
+        let mut state = self.state();
+        let inode = state.find(path)?;
+        state.modified_ms.insert(inode, modified_ms);
+        Ok(())
+    }
+
     pub(super) fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         let mut state = self.state();
         state.begin_query(FileOp::Open)?;
