@@ -232,6 +232,15 @@ pub(super) fn fence_record(broker: &BrokerRegistration) -> MetadataRecord {
     FenceBrokerRecord { id: broker.id.0, epoch: broker.epoch }.into()
 }
 
+fn shutdown_record(broker: &BrokerRegistration) -> MetadataRecord {
+    MetadataRecord::from(BrokerRegistrationChangeRecord {
+        broker_id: broker.id.0,
+        broker_epoch: broker.epoch,
+        in_controlled_shutdown: 1,
+        ..BrokerRegistrationChangeRecord::default()
+    })
+}
+
 /// Returns the broker's current registration if `broker_epoch` is its epoch.
 pub(super) fn check_broker_epoch(
     image: &Image,
@@ -289,7 +298,12 @@ impl ControllerRequest for BrokerHeartbeatParams {
             self.wants_fence || soft.sessions.is_stalled(self.id, cx.now)
         };
         let records = match (broker.is_fenced, is_fenced) {
-            (false, true) if is_leaving => soft.change_broker(image, fence_record(broker), cx),
+            (false, true) if is_leaving => {
+                // The first record tells a stop from a failure, also if there was nothing to hand over.
+                let stop = (!broker.in_controlled_shutdown).then(|| shutdown_record(broker));
+                let records = stop.into_iter().chain([fence_record(broker)]).collect();
+                soft.change_brokers(image, records, cx)
+            }
             (false, true) => soft.fence_stalled_broker(image, broker, cx),
             (true, false) => {
                 tracing::info!(broker = self.id.0, epoch = broker.epoch, "unfencing a broker");
@@ -322,12 +336,7 @@ fn begin_controlled_shutdown(
 ) -> Vec<MetadataRecord> {
     let records = brokers.iter().map(|broker| {
         tracing::info!(broker = broker.id.0, "moving the leaderships of a broker that shuts down");
-        MetadataRecord::from(BrokerRegistrationChangeRecord {
-            broker_id: broker.id.0,
-            broker_epoch: broker.epoch,
-            in_controlled_shutdown: 1,
-            ..BrokerRegistrationChangeRecord::default()
-        })
+        shutdown_record(broker)
     });
     let records = soft.change_brokers(image, records.collect(), cx);
     for broker in brokers {

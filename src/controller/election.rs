@@ -291,6 +291,7 @@ impl<'a> LeaderElection<'a> {
         }
         target.isr = isr;
         self.update_elr(change, topic);
+        self.disqualify_stopped_replicas(change, topic);
     }
 
     /// Removes the ISR's members from the ELR, and empties it once the ISR is large enough to commit.

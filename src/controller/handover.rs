@@ -54,6 +54,25 @@ impl LeaderElection<'_> {
         successors
     }
 
+    /// A leader that a stop leaves alone goes on acknowledging `acks=1`, and has nobody to hand over to.
+    /// So after brokers 3, 2 and 1 have stopped in turn, 2 must not lead before 1 is back. Whoever sets
+    /// `min.insync.replicas` gets Kafka's rule.
+    pub fn disqualify_stopped_replicas(
+        &self,
+        change: &mut PartitionChangeBuilder<'_>,
+        topic: &TopicImage,
+    ) {
+        let is_alone = change.target.isr.len() == 1;
+        if !is_alone || topic.is_internal() || !self.image.has_default_min_isr(&topic.name) {
+            return;
+        }
+        for id in &change.current.isr {
+            if self.image.broker(*id).is_some_and(|it| it.in_controlled_shutdown) {
+                change.disqualify(*id);
+            }
+        }
+    }
+
     /// Takes the leader's answer. It names itself if no successor has caught up in time.
     pub fn end_handover(
         &self,

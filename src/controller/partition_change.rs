@@ -26,6 +26,10 @@ pub(super) fn target_of(partition: &PartitionRegistration) -> Vec<BrokerId> {
 pub(super) fn is_reassignment_ready(partition: &PartitionRegistration) -> bool {
     let PartitionRegistration { isr, adding_replicas, removing_replicas, .. } = partition;
     let is_in_sync = |ids: &[BrokerId]| ids.iter().all(|id| isr.contains(id));
+    // What is left of a cancelled one waits for no replica to catch up, but needs one with all records.
+    if !adding_replicas.is_empty() && adding_replicas == removing_replicas {
+        return target_of(partition).iter().any(|id| isr.contains(id));
+    }
     match adding_replicas.len() < removing_replicas.len() {
         true => is_in_sync(&target_of(partition)),
         false => !adding_replicas.is_empty() && is_in_sync(adding_replicas),

@@ -130,10 +130,11 @@ pub(super) fn cancel(
     if original.is_empty() || !(has_all_records || election.allows_unclean_election(topic)) {
         return Err(ReplicaAssignmentError::UncleanRevert(topic.name.clone(), index).into());
     }
-    // A leader that was being added hands over like any other that is removed.
-    let removes_leader = current.leader.is_some_and(|id| !original.contains(&id));
-    if removes_leader && original.iter().all(|id| current.isr.contains(id)) {
-        set_target(election.image, change, &original);
+    // A leader that was being added stays until it has handed over.
+    if let Some(leader) = current.leader.filter(|id| has_all_records && !original.contains(id)) {
+        change.end_reassignment(original.into_iter().chain([leader]).collect());
+        change.target.adding_replicas = vec![leader];
+        change.target.removing_replicas = vec![leader];
         return Ok(());
     }
     // The election cannot tell any more that the replicas with the uploaded records have left.

@@ -23,6 +23,36 @@ impl ControllerFixture {
         self.alter_as(self.partition().leader.unwrap().0, change)
     }
 
+    fn elect_preferred_successor(&mut self, id: i32) {
+        let topics = Some(vec![("t".into(), vec![0])]);
+        let elected = Default::default();
+        self.submit(ElectLeadersParams { election_type: 0, topics, may_wait: false, elected })
+            .unwrap();
+        self.name_next_leader(id);
+        assert_eq!(self.partition().leader, Some(BrokerId(id)));
+    }
+
+    /// Stops a broker, which first hands over if it has to.
+    fn stop(&mut self, id: i32) {
+        self.ask_to_shut_down(id);
+        if let Some(successor) = self.partition().successors.first() {
+            self.name_next_leader(successor.0);
+        }
+        self.fence(id);
+    }
+
+    fn start_after_stop(&mut self, id: i32) {
+        let previous_broker_epoch = self.broker(id).epoch;
+        let features = super::defaults::features(&[]);
+        self.submit(RegisterBrokerParams {
+            features,
+            previous_broker_epoch,
+            ..registration(id, 2)
+        })
+        .unwrap();
+        self.keep_alive(&[id]);
+    }
+
     fn stays_for_shutdown(&mut self, id: i32) -> bool {
         self.ask_to_shut_down(id);
         self.keep_alive(&[2, 3, 4]);
@@ -91,4 +121,43 @@ fn a_preferred_election_is_answered_with_the_outcome_of_its_handover() {
         assert_eq!(code_and_message(&results[0].partitions[0].1).0, code);
         assert_eq!(fixture.leader_and_successors(), (next_leader, vec![]));
     }
+}
+
+#[test]
+fn cancelling_waits_for_the_handover_of_an_added_leader_while_an_original_is_out_of_sync() {
+    let mut fixture = fixture();
+    fixture.join(5, super::defaults::features(&[]));
+    fixture.reassign(Some(&[4, 5, 3]));
+    fixture.set_isr(&[1, 3, 4]);
+    fixture.elect_preferred_successor(4);
+    assert_eq!(fixture.reassign(None), 0);
+    assert_eq!(fixture.leader_and_successors(), (4, vec![3, 1]));
+    fixture.set_isr(&[4]);
+    assert_eq!(fixture.leader_and_successors(), (4, vec![]), "only it has all records");
+    fixture.set_isr(&[4, 1]);
+    fixture.name_next_leader(1);
+    assert_eq!(fixture.leader_and_successors(), (1, vec![]));
+    assert_eq!(fixture.partition().replicas, [3, 1, 2].map(BrokerId));
+    assert!(!fixture.partition().is_reassigning());
+}
+
+#[test]
+fn after_brokers_have_stopped_one_by_one_the_partition_waits_for_the_last() {
+    for order in [[3, 2, 1], [3, 1, 2]] {
+        let mut fixture = fixture();
+        order.into_iter().for_each(|id| fixture.stop(id));
+        let [_, second, last] = order;
+        fixture.start_after_stop(second);
+        assert_eq!(fixture.partition().leader, None, "{order:?}");
+        fixture.start_after_stop(last);
+        assert_eq!(fixture.partition().leader, Some(BrokerId(last)), "{order:?}");
+    }
+}
+
+#[test]
+fn a_replica_that_was_only_cut_off_still_replaces_a_leader_that_was_left_alone() {
+    let mut fixture = fixture();
+    [3, 2, 1].into_iter().for_each(|id| fixture.fence(id));
+    fixture.keep_alive(&[2]);
+    assert_eq!(fixture.partition().leader, Some(BrokerId(2)));
 }

@@ -11,7 +11,7 @@ use super::client::ClusterClient;
 use super::hosts::SimCluster;
 use super::replication_scenarios::{brokers_except, three_brokers};
 use super::scenarios::{SECOND, run};
-use super::topology::{NodeId, ip};
+use super::topology::{NodeId, Topology, ip};
 use super::{RECOVERY_TIME, operator, topics};
 use ottla_base::common::Offset;
 use ottla_base::env::LinkState;
@@ -115,4 +115,25 @@ fn a_leader_that_was_frozen_and_replaced_acknowledges_nothing_as_it_wakes() {
         assert_eq!(late, None);
         cluster.assert_kept(topic_id, acknowledged).await;
     });
+}
+
+#[test]
+fn a_cluster_that_stops_node_by_node_keeps_what_the_last_has_acknowledged() {
+    for topology in [three_brokers(3, 2), Topology::combined().replicated(3, 2)] {
+        run(Topology { states_min_isr: false, ..topology }, async |cluster| {
+            let (topic_id, last) = (cluster.fill_topic("t").await, cluster.leader());
+            let mut others = cluster.topology.brokers.clone();
+            others.retain(|broker| *broker != last);
+            for broker in &others {
+                cluster.stop(&[*broker]).await;
+            }
+            let acknowledged = write(&mut cluster.client(), last, topic_id).await;
+            cluster.stop(&[last]).await;
+            for broker in others {
+                cluster.start(broker).await;
+            }
+            cluster.clock.sleep(3 * cluster.topology.session_timeout).await;
+            cluster.assert_kept(topic_id, acknowledged.expect("it leads")).await;
+        });
+    }
 }

@@ -25,6 +25,8 @@ pub struct Topology {
     pub uses_names: bool,
     pub session_timeout: Duration,
     pub replication: ReplicationSettings,
+    /// The nodes' files have `min.insync.replicas`. Otherwise its default applies.
+    pub states_min_isr: bool,
     /// The file system lets files reserve space.
     pub has_preallocation: bool,
     /// The file system refuses what Windows does because a file is open.
@@ -90,6 +92,7 @@ impl Topology {
             uses_names: false,
             session_timeout: SESSION_TIMEOUT,
             replication: ReplicationSettings::SINGLE,
+            states_min_isr: true,
             has_preallocation: false,
             has_windows_rules: false,
             rack_count: None,
@@ -201,7 +204,6 @@ impl Topology {
             ("transaction.state.log.num.partitions", "3"),
             ("transaction.max.timeout.ms", "60000"),
             ("log.flush.interval.messages", &flush_messages.to_string()),
-            ("min.insync.replicas", &replication.min_isr.to_string()),
             ("replica.lag.time.max.ms", &replication.lag_max.as_millis().to_string()),
             ("replica.fetch.wait.max.ms", &replication.fetch_wait_max.as_millis().to_string()),
         ];
@@ -210,6 +212,9 @@ impl Topology {
             .then_some(("leader.imbalance.check.interval.seconds", &*imbalance_seconds));
         let rack = self.rack(node).map(|rack| rack.to_string());
         let rack = rack.as_deref().map(|rack| ("broker.rack", rack));
-        node_options(&[settings, imbalance.as_slice(), rack.as_slice(), &self.settings].concat())
+        let min_isr = replication.min_isr.to_string();
+        let min_isr = self.states_min_isr.then_some(("min.insync.replicas", &*min_isr));
+        let optional = Vec::from_iter([imbalance, rack, min_isr].into_iter().flatten());
+        node_options(&[settings, &optional, &self.settings].concat())
     }
 }
