@@ -11,7 +11,7 @@ use ottla_config::BrokerConfig;
 use ottla_metadata::{
     BACKUP_FEATURE, BrokerRegistration, FeatureRange, MIRROR_FEATURE, MinIsrOrigin,
     RELEASE_FEATURE, REMOTE_FEATURE, REPLICATION_FEATURE, SECURITY_FEATURE, STREAMS_FEATURE,
-    StatedSetting, TXN_FEATURE,
+    StatedSetting, THROWAWAY_FEATURE, TXN_FEATURE,
 };
 use ottla_protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
@@ -70,6 +70,9 @@ pub fn supported_features(config: &BrokerConfig) -> Vec<FeatureRange> {
     features.push(without_level(RELEASE_FEATURE));
     if config.remote.backup {
         features.push(without_level(BACKUP_FEATURE));
+    }
+    if config.throwaway().is_some() {
+        features.push(without_level(THROWAWAY_FEATURE));
     }
     let factor = config.own_replication_factor();
     features.extend(factor.map(|it| StatedSetting::ReplicationFactor.to_feature(it)));

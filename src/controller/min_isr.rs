@@ -5,6 +5,7 @@
 
 use super::bootstrap::ELR_FEATURE;
 use super::machine::ControllerContext;
+use ottla_base::common::BrokerId;
 use ottla_config::{BrokerConfig, ConfigEntry};
 use ottla_metadata::{
     ConfigResourceType, DEFAULT_MIN_ISR, DEFAULT_REPLICATION_FACTOR, FeatureRange, Image,
@@ -58,10 +59,15 @@ fn derive(image: &Image, cx: &ControllerContext<'_>) -> Option<(i32, MinIsrOrigi
     let has_default = image.min_isr_origin() == MinIsrOrigin::Default;
     let nodes = features_of_nodes(image, cx);
     // 0.5.0 states nothing of its file, and would apply the default to every partition.
-    if nodes.iter().any(|features| Release::stated_in(features).is_none()) {
+    if let Some((id, _)) = nodes.iter().find(|(_, it)| Release::stated_in(it).is_none()) {
+        tracing::info!(
+            node = id.0,
+            "the default {MIN_ISR_KEY} and that of the files wait until this node is upgraded or unregistered"
+        );
         return has_default.then_some((1, MinIsrOrigin::Unknown));
     }
-    if let Some(value) = nodes.iter().filter_map(|it| StatedSetting::MinIsr.value_in(it)).max() {
+    let stated = nodes.iter().filter_map(|(_, features)| StatedSetting::MinIsr.value_in(features));
+    if let Some(value) = stated.max().or_else(|| image.is_throwaway().then_some(1)) {
         return Some((value, MinIsrOrigin::Files));
     }
     // Without eligible leader replicas, a single broker may have a value of its own.
@@ -77,11 +83,11 @@ fn derive(image: &Image, cx: &ControllerContext<'_>) -> Option<(i32, MinIsrOrigi
 fn features_of_nodes<'a>(
     image: &'a Image,
     cx: &'a ControllerContext<'_>,
-) -> Vec<&'a [FeatureRange]> {
+) -> Vec<(BrokerId, &'a [FeatureRange])> {
     let brokers = image.brokers().map(|it| (it.id, &it.features[..]));
     let nodes = brokers.chain(image.controllers().map(|it| (it.id, &it.features[..])));
-    let others = nodes.filter(|(id, _)| *id != cx.inputs.node_id).map(|(_, features)| features);
-    others.chain([&cx.inputs.features[..]]).collect()
+    let others = nodes.filter(|(id, _)| *id != cx.inputs.node_id);
+    others.chain([(cx.inputs.node_id, &cx.inputs.features[..])]).collect()
 }
 
 /// Describes the `keys` of `topic`, or all if there are none. Its first partition stands for all.

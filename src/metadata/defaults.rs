@@ -8,6 +8,8 @@ pub const MIN_ISR_KEY: &str = "min.insync.replicas";
 /// With this many replicas and [`DEFAULT_MIN_ISR`], writes go on without any one of them.
 pub const DEFAULT_REPLICATION_FACTOR: i16 = 3;
 pub const DEFAULT_MIN_ISR: i32 = 2;
+/// A throwaway broker registers with this. It has no level.
+pub const THROWAWAY_FEATURE: &str = "ottla.throwaway";
 
 /// A setting that a node states as a feature without a level, whose maximum is the value.
 #[derive(Debug, Clone, Copy)]
@@ -116,11 +118,17 @@ impl Image {
         self.own_min_isr(topic).unwrap_or(inherited)
     }
 
-    /// The highest `default.replication.factor` in the brokers' files.
+    /// The highest `default.replication.factor` in the brokers' files, or Kafka's in a throwaway cluster.
     pub fn stated_replication_factor(&self) -> Option<i32> {
-        self.brokers()
-            .filter_map(|it| StatedSetting::ReplicationFactor.value_in(&it.features))
-            .max()
+        let stated =
+            self.brokers().filter_map(|it| StatedSetting::ReplicationFactor.value_in(&it.features));
+        stated.max().or_else(|| self.is_throwaway().then_some(1))
+    }
+
+    /// Whether Kafka's defaults apply. One throwaway broker must not lower those of a lasting cluster.
+    pub fn is_throwaway(&self) -> bool {
+        let is_mark = |feature: &FeatureRange| *feature.name == *THROWAWAY_FEATURE;
+        !self.brokers.is_empty() && self.brokers().all(|it| it.features.iter().any(is_mark))
     }
 
     /// About how many replicas a new topic gets. `own` is the factor that is set on this node.

@@ -42,6 +42,7 @@ mod tests;
 
 pub use defaults::{
     DEFAULT_MIN_ISR, DEFAULT_REPLICATION_FACTOR, MIN_ISR_KEY, MinIsrOrigin, StatedSetting,
+    THROWAWAY_FEATURE,
 };
 pub use delta::{MetadataDelta, PartitionChange};
 pub use image::{

@@ -16,7 +16,6 @@ const START_SCRIPTS: &[&str] = &[
     "/testcontainers_start.sh",           // Java's older module
     "/tmp/testcontainers_start.sh",       // Java and Node
     "/usr/sbin/testcontainers_start.sh",  // Go
-    "/work/run.sh",                       // Quarkus
 ];
 
 const DEFAULTS: &[(&str, &str)] = &[("ottla.registry.delete.topic.enable", "true")];
@@ -65,18 +64,14 @@ impl BrokerConfig {
         self.layers.statics.throwaway
     }
 
-    /// Returns `None` if the cluster's default applies. A throwaway broker keeps Kafka's.
+    /// Returns `None` if the cluster's default applies.
     pub fn own_replication_factor(&self) -> Option<i32> {
-        let is_fixed = self.is_fixed("default.replication.factor");
-        is_fixed.then_some(self.topics.default_replication_factor)
+        let is_set = self.is_explicit("default.replication.factor");
+        is_set.then_some(self.topics.default_replication_factor)
     }
 
     /// Like [`Self::own_replication_factor`], for `min.insync.replicas`.
     pub fn own_min_isr(&self) -> Option<i32> {
-        self.is_fixed("min.insync.replicas").then_some(self.topic_defaults.min_insync_replicas)
-    }
-
-    fn is_fixed(&self, name: &str) -> bool {
-        self.is_explicit(name) || self.throwaway().is_some()
+        self.is_explicit("min.insync.replicas").then_some(self.topic_defaults.min_insync_replicas)
     }
 }

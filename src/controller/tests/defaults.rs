@@ -1,10 +1,12 @@
 //! The replicas and the minimum ISR of topics for which nobody has set them.
 
 use super::*;
-use ottla_metadata::{FeatureRange, MIN_ISR_KEY, RELEASE_FEATURE, StatedSetting};
+use ottla_metadata::{
+    FeatureRange, MIN_ISR_KEY, RELEASE_FEATURE, StatedSetting, THROWAWAY_FEATURE,
+};
 
 /// The features of a node of this release, whose file has the `stated` settings.
-fn features(stated: &[(StatedSetting, i32)]) -> Vec<FeatureRange> {
+pub(super) fn features(stated: &[(StatedSetting, i32)]) -> Vec<FeatureRange> {
     let mut features = Vec::from_iter(FEATURES.iter().map(SupportedFeature::range));
     features.push(FeatureRange { name: RELEASE_FEATURE.into(), min: 0, max: 0 });
     features.extend(stated.iter().map(|(setting, value)| setting.to_feature(*value)));
@@ -21,7 +23,7 @@ impl ControllerFixture {
         fixture
     }
 
-    fn join(&mut self, id: i32, features: Vec<FeatureRange>) {
+    pub(super) fn join(&mut self, id: i32, features: Vec<FeatureRange>) {
         self.submit(RegisterBrokerParams { features, ..registration(id, 1) }).unwrap();
         self.keep_alive(&[id]);
     }
@@ -69,6 +71,19 @@ fn a_number_of_replicas_that_a_client_or_any_file_has_chosen_stays() {
     fixture.join(3, features(&[(StatedSetting::ReplicationFactor, 1)]));
     fixture.create_topic("t", 1, -1);
     assert_eq!(fixture.replica_counts(), (1, 0));
+}
+
+#[test]
+fn kafkas_defaults_apply_only_if_all_brokers_are_throwaway() {
+    for (lasting_count, replicas, min_isr) in [(0, 1, 1), (1, 3, 2)] {
+        let mut fixture = ControllerFixture::without_settings(lasting_count);
+        let mark = FeatureRange { name: THROWAWAY_FEATURE.into(), min: 0, max: 0 };
+        let throwaway = [features(&[]), vec![mark]].concat();
+        (2..=4).for_each(|id| fixture.join(id, throwaway.clone()));
+        fixture.create_topic("t", 1, -1);
+        assert_eq!(fixture.replica_counts().0, replicas);
+        assert_eq!(fixture.image().stored_min_isr().unwrap_or(1), min_isr);
+    }
 }
 
 #[test]
