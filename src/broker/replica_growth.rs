@@ -136,9 +136,10 @@ impl Broker {
             let internal_factor = automatic_factor(&topic.name, &config, &image);
             let partitions = topic.partitions.iter().filter_map(|(index, partition)| {
                 let factor = internal_factor.unwrap_or(partition.wanted_replicas as usize);
+                // A replica that is still being added may never catch up, so the next does not wait.
                 let is_due = partition.leader == Some(self.id)
                     && partition.replicas.len() < factor
-                    && !partition.is_reassigning()
+                    && partition.removing_replicas.is_empty()
                     && brokers.iter().any(|id| !partition.replicas.contains(id));
                 let replicas = is_due.then(|| grown_replicas(&image, topic, *index, factor))?;
                 Some(ReassignablePartition { partition_index: *index, replicas: Some(replicas) })

@@ -10,10 +10,12 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::client::Destination;
 use super::hosts::SimCluster;
+use super::replication_scenarios::watched_partition;
 use super::scenarios::{SECOND, run};
-use super::topology::{NodeId, Topology};
+use super::topology::{NodeId, Topology, ip};
 use super::{RECOVERY_TIME, topics};
 use ottla_base::common::BrokerId;
+use ottla_base::env::LinkState;
 use ottla_metadata::{ConfigResourceType, TXN_TOPIC};
 
 const MIN_ISR: &str = "min.insync.replicas";
@@ -60,6 +62,24 @@ fn the_transactions_topic_gets_a_minimum_isr_of_two_once_when_it_has_grown() {
         client.request(Destination::AnyBroker, &alter, 1, |it| it.responses[0].error_code).await;
         cluster.clock.sleep(2 * SECOND).await;
         assert_eq!(txn_min_isr(cluster), "1");
+    });
+}
+
+#[test]
+fn a_topic_gains_a_replica_although_the_one_before_cannot_catch_up() {
+    SimCluster::run(0, Topology::new(&[1], &BROKERS), async |cluster| {
+        cluster.start(1).await;
+        cluster.start_and_wait(2).await;
+        let mut client = cluster.insisting_client();
+        client.factor = -1;
+        topics::create(&mut client, Destination::Broker(2), "t", 1).await.expect("created");
+        cluster.network.set_link(ip(2), ip(3), LinkState::Held);
+        cluster.start_and_wait(3).await;
+        let is_added = |it: &SimCluster| watched_partition(&it.image()).is_reassigning();
+        cluster.wait_until(RECOVERY_TIME, "broker 3 is being added", is_added).await;
+        cluster.kill(&[3]).await;
+        cluster.start_and_wait(4).await;
+        cluster.wait_until(RECOVERY_TIME, "broker 4 is in sync", |it| it.is_in_isr(4)).await;
     });
 }
 
