@@ -220,10 +220,10 @@ impl Partition {
         })
     }
 
-    pub(crate) fn expire_producers(&self, now_ms: i64) {
+    pub(crate) fn expire_producers(&self, expire: fn(&mut Log, i64), now_ms: i64) {
         self.with_state(|state, _| {
             if let Some(log) = state.log_mut() {
-                log.expire_producers(now_ms);
+                expire(log, now_ms);
             }
         });
     }

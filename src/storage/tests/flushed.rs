@@ -4,7 +4,8 @@ use crate::testing::{
     EPOCH, NOW, TestDisk, append, contents, fill, marker, producer_batch, row, small_config,
 };
 use crate::{Log, LogConfig};
-use ottla_base::common::VerificationGuard;
+use ottla_base::common::{ProducerEpoch, ProducerId, VerificationGuard};
+use ottla_protocol::batch::{BatchBuilder, BatchProducer};
 
 /// Flushes what `write` has appended, kills the process, and flips one bit of the only segment.
 fn reopen_with_flipped_bit(write: impl FnOnce(&mut Log), bit: usize) -> Log {
@@ -63,4 +64,22 @@ fn all_five_batches_that_a_producer_may_retry_are_known_behind_much_other_traffi
         let retry = log.append(&batch, VerificationGuard::NotRequired, EPOCH, NOW, None).unwrap();
         assert!(retry.is_duplicate && retry.base_offset == i64::from(sequence), "{sequence}");
     }
+}
+
+#[test]
+fn a_producer_of_old_records_outlasts_a_restart_and_one_check() {
+    let disk = TestDisk::new(small_config());
+    let dir = disk.open().unwrap();
+    let mut log = disk.create(&dir);
+    let (id, epoch) = (ProducerId(1), ProducerEpoch(0));
+    let producer = BatchProducer { id, epoch, base_sequence: 0, transactional: false };
+    let mut batch = BatchBuilder::new(0).producer(producer);
+    batch.push(NOW / 2, None, Some(b"v"), &[]);
+    append(&mut log, &batch.build_checked()).unwrap();
+    disk.shut_down(dir, log);
+    let (_dir, mut log) = disk.reopen(Some(7));
+    log.check_idle_producers(NOW);
+    assert!(log.producers().get(id).is_some());
+    log.check_idle_producers(NOW);
+    assert!(log.producers().get(id).is_none());
 }

@@ -213,7 +213,7 @@ fn silent_producers_expire_unless_a_transaction_is_open() {
     producers.apply(&header(0, 1, 0, 0, 1, false), None); // at 1000
     producers.apply(&header(1, 2, 0, 0, 1, true), None); // at 1001
     producers.apply(&header(2, 3, 0, 0, 1, false), None); // at 1002
-    producers.expire(1_001 + DAY_MS, DAY_MS);
+    producers.expire(1_001 + DAY_MS, DAY_MS, i64::MAX);
     let remaining: Vec<i64> = producers.iter().map(|(id, _)| id.0).collect();
     assert_eq!(remaining, [2, 3]);
 }

@@ -176,7 +176,7 @@ impl LogLoader {
         }
         log.verified_from = log.end_offset;
         log.durability.note_clean_load(log.end_offset);
-        rebuild_producers(log, &self.partition_dir, &listing.snapshots, self.now_ms)
+        rebuild_producers(log, &self.partition_dir, &listing.snapshots)
     }
 
     /// Opens the first `count` segments as sealed, without a scan. At least one more must follow.
@@ -290,7 +290,7 @@ impl LogLoader {
         snapshots: &BTreeSet<Offset>,
     ) -> Result<ReindexedSegment, DiskError> {
         if log.producers.end_offset != log.end_offset || snapshots.contains(&log.end_offset) {
-            rebuild_producers(log, &self.partition_dir, snapshots, self.now_ms)?;
+            rebuild_producers(log, &self.partition_dir, snapshots)?;
         }
         let files = &self.dir.files;
         let interval_bytes = self.index_interval_bytes();

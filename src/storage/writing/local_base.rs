@@ -162,7 +162,7 @@ impl Log {
         self.epochs.truncate_from_end(offset);
         self.epochs.truncate_from_start(self.start_offset);
         let dir = self.dir.files.dir(self.location.dir());
-        rebuild_producers(self, &dir, &BTreeSet::from([offset]), now_ms)?;
+        rebuild_producers(self, &dir, &BTreeSet::from([offset]))?;
         self.assert_invariants();
         self.sync_dir()
     }

@@ -228,7 +228,19 @@ impl Log {
 
     /// Removes producers that have been idle for `producer.id.expiration.ms`.
     pub fn expire_producers(&mut self, now_ms: i64) {
-        self.producers.expire(now_ms, self.dir.producer_expiration_ms.load(Ordering::Relaxed));
+        self.expire_producers_below(now_ms, Offset::MAX);
+    }
+
+    /// The periodic check. It spares those that have written since the last one, or since before the
+    /// start: whoever replays last year's records looks idle at once, and may still retry.
+    pub fn check_idle_producers(&mut self, now_ms: i64) {
+        self.expire_producers_below(now_ms, self.producers.checked_offset);
+        self.producers.checked_offset = self.end_offset;
+    }
+
+    fn expire_producers_below(&mut self, now_ms: i64, offset: Offset) {
+        let expiration_ms = self.dir.producer_expiration_ms.load(Ordering::Relaxed);
+        self.producers.expire(now_ms, expiration_ms, offset);
     }
 
     /// Appends a client's batch unless it is a duplicate, with one vectored write and no

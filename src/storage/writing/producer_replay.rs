@@ -25,7 +25,6 @@ pub(super) fn rebuild_producers(
     log: &mut Log,
     dir: &Dir,
     snapshots: &BTreeSet<Offset>,
-    now_ms: i64,
 ) -> Result<(), DiskError> {
     log.producers = ProducerTable::new(log.first_base_offset());
     // An earlier snapshot lacks deleted batches, so its sequences are behind and its transactions never end.
@@ -41,7 +40,6 @@ pub(super) fn rebuild_producers(
                 continue;
             }
             log.producers = ProducerTable::restored(*offset, producers);
-            log.expire_producers(now_ms);
             restore_recent_batches(log, *offset)?;
             break;
         }

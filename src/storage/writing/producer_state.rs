@@ -209,6 +209,8 @@ pub struct ProducerTable {
     pub(crate) snapshot_offset: Offset,
     /// `unreplicated` lacks the transactions that ended below this, because no snapshot has them.
     pub(crate) restored_offset: Offset,
+    /// Where the log ended at the last periodic check for expired producers.
+    pub(crate) checked_offset: Offset,
 }
 
 impl ProducerTable {
@@ -506,10 +508,14 @@ impl ProducerTable {
     }
 
     /// Removes producers that have no open transaction and have been idle for `expiration_ms`, and
-    /// verifications of that age.
-    pub(crate) fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
-        self.by_id.retain(|_, producer| !producer.is_expired(now_ms, expiration_ms));
-        self.forgotten.retain(|_, producer| !producer.is_expired(now_ms, expiration_ms));
+    /// verifications of that age. Those with a batch from `kept_from` on stay.
+    pub(crate) fn expire(&mut self, now_ms: i64, expiration_ms: i64, kept_from: Offset) {
+        let stays = |producer: &ProducerEntry| {
+            !producer.is_expired(now_ms, expiration_ms)
+                || producer.batches().last().is_some_and(|it| it.last_offset >= kept_from)
+        };
+        self.by_id.retain(|_, producer| stays(producer));
+        self.forgotten.retain(|_, producer| stays(producer));
         self.verifications.retain(|_, v| now_ms - v.started_ms < expiration_ms);
     }
 

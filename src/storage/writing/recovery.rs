@@ -92,7 +92,7 @@ impl LogLoader {
         if !is_marked {
             log.verified_from = first;
             log.epochs.truncate_from_end(first);
-            rebuild_producers(log, &self.partition_dir, &snapshots, self.now_ms)?;
+            rebuild_producers(log, &self.partition_dir, &snapshots)?;
         }
         for (index, base_offset) in base_offsets.iter().enumerate() {
             if index > 0 || !is_marked {

@@ -260,7 +260,7 @@ impl Log {
         self.epochs.truncate_from_end(self.end_offset);
         let snapshots = self.remove_snapshots_above(self.end_offset)?;
         self.sync_dir()?;
-        rebuild_producers(self, &self.dir.files.dir(self.location.dir()), &snapshots, now_ms)?;
+        rebuild_producers(self, &self.dir.files.dir(self.location.dir()), &snapshots)?;
         self.complete_cut();
         self.drop_txns_of_unknown_origin(now_ms)?;
         Ok(true)
