@@ -205,9 +205,7 @@ impl BrokerServer {
         {
             Box::pin(remote::wait_for_restore(&self.context, storage)).await?;
         }
-        if keys.registry {
-            keep(env.tasks.spawn_data(broker.clone().maintain_registry()));
-        }
+        keep(env.tasks.spawn_data(broker.clone().maintain_registry()));
         Ok(())
     }
 

@@ -191,6 +191,18 @@ def over_http(source: Side, target: Side) -> list[str]:
     return ["--source-config", new_file(f"schema.registry.url={source.kit.registry_url}\n{login}"), "--registry", target.kit.registry_url]
 
 
+@between(REGISTRY)
+def a_registry_that_is_turned_on_after_the_fail_over_skips_ids_too(source, target, link):
+    ask_registry(source, "PUT", "mode", mode="IMPORT")
+    ask_registry(source, "POST", "subjects/early/versions", schema=record("Early"), id=5000, version=1)
+    ask_registry(source, "PUT", "mode", mode="READWRITE")
+    behaviours.catch_up(source, target, "_schemas")
+    missed = source.registry("subjects/late/versions", record("Late"))["id"]
+    Link(None, link.target).run("--fail-over")
+    with Side(REGISTRY, from_=target.kit.snapshot("opened")) as successor:
+        assert successor.registry("subjects/own/versions", record("Own"))["id"] > missed
+
+
 @between(REGISTRY, REGISTRY)
 def schemas_come_over_http_with_their_ids_and_the_registry_opens_with_the_last_wave(source, target, link):
     ask_registry(source, "PUT", "mode", mode="IMPORT")

@@ -25,6 +25,13 @@ impl Broker {
         let mut applied = self.applied_metadata.applied_offset();
         while !self.stopping.is_cancelled() {
             applied.mark_unchanged();
+            // A standby's registry may be turned on only after the fail-over, whose gap begins at the saved ids.
+            if !self.config.load().ottla.registry && !self.are_schemas_mirrored() {
+                lock(&self.registry.store).take();
+                // The sender lives in `self`, so waiting cannot fail.
+                let _ = applied.changed().await;
+                continue;
+            }
             let Ok(commits) = self.run_registry_round().await else {
                 self.env.clock.sleep(RETRY_PAUSE).await;
                 continue;
@@ -53,6 +60,10 @@ impl Broker {
         }
         let store = self.schema_store()?;
         let commits = store.commits();
+        if !self.config.load().ottla.registry {
+            self.save_highest_schema_ids().await?;
+            return Ok(Some(commits));
+        }
         let clock = &self.env.clock;
         let Some(needs_repair) =
             clock.timeout_at(clock.deadline_in(TIMEOUT), store.needs_repair()).await
