@@ -26,8 +26,8 @@ const ANNOUNCEMENT_DELAY: Duration = Duration::from_secs(2);
 const RETRY_DELAY_MAX: Duration = Duration::from_millis(250);
 const ANSWER_BYTES_MAX: u64 = 4096;
 
-/// What an address leads to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+/// What an address leads to, the best first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 enum Finding {
     #[error("is Ottla's controller")]
     Controller,
@@ -122,7 +122,7 @@ async fn announce_wait(env: &Env, connect: &ZooKeeperConnect, timeout: Duration)
     pending().await
 }
 
-/// Returns the first address that answers, or else the last that has not, with what was found there.
+/// Returns the address with the best finding. A quick stranger must not hide a late controller.
 async fn ask_all(env: &Env, addresses: &[String], patience: Patience) -> (String, Finding) {
     let (sender, mut receiver) = mpsc::unbounded_channel();
     for address in addresses {
@@ -133,14 +133,15 @@ async fn ask_all(env: &Env, addresses: &[String], patience: Patience) -> (String
         });
     }
     drop(sender);
-    let mut last = (String::new(), Finding::Silence);
-    while let Some(next) = receiver.recv().await {
-        last = next;
-        if !matches!(last.1, Finding::NoName | Finding::Silence) {
-            break;
+    let mut best = (String::new(), Finding::Silence);
+    while best.1 != Finding::Controller
+        && let Some(next) = receiver.recv().await
+    {
+        if next.1 <= best.1 {
+            best = next;
         }
     }
-    last
+    best
 }
 
 async fn ask(env: &Env, address: &str, patience: Patience) -> Finding {
@@ -194,6 +195,19 @@ async fn exchange(dialer: &Dialer, address: &str) -> io::Result<String> {
 mod tests {
     use super::*;
 
+    async fn serve(env: &Env, port: u16, opens_at: u64, answer: &str) -> Infallible {
+        if opens_at > 0 {
+            env.clock.sleep(Duration::from_secs(opens_at)).await;
+        }
+        let socket = env.net.bind((Ipv4Addr::LOCALHOST, port).into()).unwrap();
+        let listener = socket.listen().unwrap();
+        loop {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            assert_eq!(stream.read_u32().await.unwrap().to_be_bytes(), *b"srvr");
+            stream.write_all(answer.as_bytes()).await.unwrap();
+        }
+    }
+
     /// Asks `host`, where a server gives `answer` from the second `opens_at` on. Returns the finding
     /// and the seconds that it took.
     async fn ask_server(
@@ -205,22 +219,10 @@ mod tests {
         let env = Env::simulated(0);
         let patience = Patience { timeout: Duration::from_secs(60), is_throwaway };
         let start = env.clock.now();
-        let server = async {
-            if opens_at > 0 {
-                env.clock.sleep(Duration::from_secs(opens_at)).await;
-            }
-            let socket = env.net.bind((Ipv4Addr::LOCALHOST, 2181).into()).unwrap();
-            let listener = socket.listen().unwrap();
-            loop {
-                let (mut stream, _) = listener.accept().await.unwrap();
-                assert_eq!(stream.read_u32().await.unwrap().to_be_bytes(), *b"srvr");
-                stream.write_all(answer.as_bytes()).await.unwrap();
-            }
-        };
         let address = format!("{host}:2181");
         tokio::select! {
             biased;
-            _ = server => unreachable!(),
+            never = serve(&env, 2181, opens_at, answer) => match never {},
             finding = ask(&env, &address, patience) => (finding, (env.clock.now() - start).as_secs()),
         }
     }
@@ -245,5 +247,19 @@ mod tests {
             let finding = ask_server(host, opens_at, answer, is_throwaway).await;
             assert_eq!(finding, expected, "{host} {opens_at} {answer}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_late_controller_wins_over_a_real_zookeeper() {
+        let env = Env::simulated(0);
+        let patience = Patience { timeout: Duration::from_secs(60), is_throwaway: false };
+        let addresses = ["localhost:2181".to_owned(), "localhost:2182".to_owned()];
+        let (_, finding) = tokio::select! {
+            biased;
+            never = serve(&env, 2181, 0, "Zookeeper version: 3.8.4") => match never {},
+            never = serve(&env, 2182, 20, "this is Ottla") => match never {},
+            best = ask_all(&env, &addresses, patience) => best,
+        };
+        assert_eq!(finding, Finding::Controller);
     }
 }
