@@ -65,6 +65,7 @@ pub enum Omission {
     Expression,
     Damage,
     HeaderName,
+    HeldBack,
     LineLength,
 }
 
@@ -86,6 +87,9 @@ impl fmt::Display for Omission {
             }
 Self::LineLength => "too large for an export, or for the memory ceiling. Use a consumer.",
             Self::Damage => "in a damaged batch.",
+            Self::HeldBack => {
+                "behind an open transaction, and so not known to be committed. Export again after its end."
+            }
             Self::HeaderName => "unfit for JSON Lines, where a header's name must be UTF-8.",
         })
     }

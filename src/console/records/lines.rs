@@ -67,8 +67,13 @@ impl Lines {
 
     /// JSON Lines has no mark for a transaction's record that is not known to be committed, and
     /// seeding would commit it.
-    pub fn takes_transactional(&self, status: Status) -> bool {
-        matches!(self.file_type, FileType::Csv) || status == Status::Readable
+    pub fn takes_transactional(&self, status: Status) -> Result<bool, Omission> {
+        match (self.file_type, status) {
+            (FileType::Csv, _) | (_, Status::Readable) => Ok(true),
+            // It may well be committed, so the file must not look complete.
+            (_, Status::HeldBack) => Err(Omission::HeldBack),
+            _ => Ok(false),
+        }
     }
 
     /// Returns false if the record's line must wait for the next step.

@@ -299,7 +299,7 @@ impl Scan<'_> {
         }
         let status = batch.status;
         if let Some(lines) = &mut self.lines {
-            if batch.header.is_transactional() && !lines.takes_transactional(status) {
+            if batch.header.is_transactional() && !lines.takes_transactional(status)? {
                 return Ok(true);
             }
             return lines.add(lane.partition, status, record, &mut self.decoder);

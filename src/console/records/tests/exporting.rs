@@ -60,8 +60,10 @@ fn a_line_for_which_there_is_no_room_is_left_out_alone() {
 #[test]
 fn only_csv_has_the_records_of_transactions_that_are_not_known_to_be_committed() {
     let [csv, json] = [FileType::Csv, FileType::JsonLines].map(|it| Lines::new(it, "t", MIB));
-    for status in [Status::Aborted, Status::Uncommitted, Status::HeldBack] {
-        assert!(csv.takes_transactional(status) && !json.takes_transactional(status));
+    for status in [Status::Aborted, Status::Uncommitted] {
+        assert!(matches!(csv.takes_transactional(status), Ok(true)));
+        assert!(matches!(json.takes_transactional(status), Ok(false)));
     }
-    assert!(json.takes_transactional(Status::Readable));
+    assert!(matches!(json.takes_transactional(Status::Readable), Ok(true)));
+    assert!(matches!(json.takes_transactional(Status::HeldBack), Err(Omission::HeldBack)));
 }
