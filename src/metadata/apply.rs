@@ -83,6 +83,7 @@ impl Image {
             MetadataRecord::ProducerIds(record) => {
                 let skipped = max_by_key(record.skipped, self.skipped_producer_ids(), |it| it.end);
                 self.producer_ids = Some(record.clone().with_skipped(skipped));
+                self.forget_deletions_if_recovered(record);
             }
             MetadataRecord::RemoteState(record) => self.remote.apply(record),
             MetadataRecord::NoOp(record) => {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use crate::Image;
 use ottla_base::common::{IntoBTree, TopicId};
-use ottla_protocol::records::metadata::{MetadataRecord, NoOpRecord};
+use ottla_protocol::records::metadata::{MetadataRecord, NoOpRecord, ProducerIdsRecord};
 
 /// They take a megabyte. The logs of earlier deletions are kept, as those of unknown topics are.
 const DELETED_IDS_MAX: usize = 65_536;
@@ -19,12 +19,15 @@ impl Image {
         self.deleted_ids.push_back(id);
     }
 
-    /// This leaves out a topic that has come back with its id, as a mirror does. Recovered metadata
-    /// may have lost such a return, so it names none.
-    pub fn deleted_topic_ids(&self) -> BTreeSet<TopicId> {
-        if self.was_recovered() {
-            return BTreeSet::new();
+    /// A recovery, whose record is of no broker's epoch, may have lost the return of a deleted topic.
+    pub(super) fn forget_deletions_if_recovered(&mut self, record: &ProducerIdsRecord) {
+        if record.broker_epoch < 0 {
+            self.deleted_ids.clear();
         }
+    }
+
+    /// This leaves out a topic that has come back with its id, as a mirror does.
+    pub fn deleted_topic_ids(&self) -> BTreeSet<TopicId> {
         let ids = self.deleted_ids.iter().copied();
         ids.filter(|id| self.topics.by_id(*id).is_none()).into_btree_set()
     }
@@ -41,7 +44,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use ottla_protocol::records::metadata::{ProducerIdsRecord, RemoveTopicRecord, TopicRecord};
+    use ottla_protocol::records::metadata::{RemoveTopicRecord, TopicRecord};
 
     #[test]
     fn a_snapshot_remembers_a_deletion_until_the_id_returns() {
@@ -59,12 +62,17 @@ mod tests {
     }
 
     #[test]
-    fn recovered_metadata_vouches_for_no_deletion() {
-        let mut image = Image::default();
-        image.note_deletion(TopicId(Uuid::from_u128(7)));
+    fn recovered_metadata_vouches_only_for_later_deletions() {
+        let (mut image, mut copy) = (Image::default(), Image::default());
+        let [earlier, later] = [7, 8].map(|number| TopicId(Uuid::from_u128(number)));
+        image.note_deletion(earlier);
         let next_producer_id = Image::RECOVERY_PRODUCER_ID_GAP;
-        image.apply_record(&ProducerIdsRecord { next_producer_id, ..Default::default() }.into());
-        assert!(image.deleted_topic_ids().is_empty());
+        let recovery =
+            ProducerIdsRecord { next_producer_id, broker_epoch: -1, ..Default::default() };
+        image.apply_record(&recovery.into());
+        image.note_deletion(later);
+        image.to_records().for_each(|record| copy.apply_record(&record));
+        assert_eq!(copy.deleted_topic_ids(), [later].into());
     }
 
     #[test]

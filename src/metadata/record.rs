@@ -45,8 +45,9 @@ impl Image {
         });
         let producer_ids = self.producer_ids.clone().map(MetadataRecord::ProducerIds);
         let records = first.chain(others).chain(nodes).chain(topics).chain(configs);
-        let records = records.chain(self.deletion_records());
-        records.chain(producer_ids).chain(self.security_records()).chain(self.remote.to_records())
+        // In the other order, the record of a recovery would end the deletions since.
+        let records = records.chain(producer_ids).chain(self.deletion_records());
+        records.chain(self.security_records()).chain(self.remote.to_records())
     }
 }
 
