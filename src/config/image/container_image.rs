@@ -183,7 +183,7 @@ pub(super) fn expose_listeners(
     let has_own_listeners = statics.contains("listeners");
     if client_port.is_none() && !keeps_default_port(statics) {
         // A published port does not reach the container's loopback.
-        derive_listeners(statics, |_| true);
+        derive_listeners(statics, |_| "0.0.0.0");
     }
     statics.set_if_absent("ottla.http.host", "0.0.0.0", ConfigOrigin::OttlaDefault);
     // `--port` would otherwise select a random HTTP port, which cannot be mapped in advance.

@@ -16,7 +16,6 @@ use crate::keys::tiering::{SWITCH_KEY, URL_KEY};
 use crate::static_config::{ConfigOrigin, StaticConfig};
 use crate::validation::roles;
 use crate::warnings::ConfigWarnings;
-use ottla_base::common::is_loopback_host;
 
 /// Merges and validates all sources, and returns the configuration with warnings for the operator.
 ///
@@ -51,7 +50,7 @@ pub fn load(sources: &StartupSources) -> Result<(BrokerConfig, ConfigWarnings), 
         image.complete(&mut statics, sources)?;
     } else {
         if sources.port.is_none() {
-            variables::derive_listeners(&mut statics, |host| !is_loopback_host(host));
+            variables::derive_listeners(&mut statics, variables::bound_host_outside_image);
         }
         sources.apply_port_and_defaults(&mut statics)?;
     }

@@ -6,6 +6,7 @@ use crate::keys::table::RawConfig;
 use crate::properties;
 use crate::static_config::{ConfigOrigin, StaticConfig};
 use crate::validation::roles::INITIAL_CONTROLLERS_KEY;
+use ottla_base::common::is_loopback_host;
 
 /// The prefix that Bitnami's image uses instead of `KAFKA_`.
 pub(crate) const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
@@ -126,22 +127,34 @@ fn may_be_empty(name: &str) -> bool {
         && known::broker_key(name).is_some_and(|key| key.parse("").is_ok())
 }
 
+/// Only this machine can use a name of loopback. Not every resolver knows those besides `localhost`.
+pub(crate) fn bound_host_outside_image(advertised: &str) -> &str {
+    let name = advertised.trim_end_matches('.').to_ascii_lowercase();
+    match name.as_str() {
+        _ if is_loopback_host(advertised) => advertised,
+        "ip6-localhost" | "ip6-loopback" | "localhost6" => "[::1]",
+        "localhost" | "localhost4" | "localhost.localdomain" => "localhost",
+        _ if name.ends_with(".localhost") => "localhost",
+        _ => "0.0.0.0",
+    }
+}
+
 /// If the environment sets `advertised.listeners` but nothing sets `listeners`, listens on the
-/// advertised ports. `binds_all` says for an advertised host whether to do so on all addresses.
-pub(crate) fn derive_listeners(statics: &mut StaticConfig, binds_all: fn(&str) -> bool) {
+/// advertised ports. `bound_host` says where, for an advertised host.
+pub(crate) fn derive_listeners(statics: &mut StaticConfig, bound_host: fn(&str) -> &str) {
     let name = "advertised.listeners";
     let (Some(advertised), Some(origin @ ConfigOrigin::Variable(_))) =
         (statics.raw_value(name), statics.origin(name))
     else {
         return;
     };
-    let to_wildcard = |entry: &str| {
+    let to_listener = |entry: &str| {
         let (name, address) = entry.split_once("://")?;
         let (host, port) = address.rsplit_once(':')?;
-        binds_all(host.trim()).then(|| format!("{name}://0.0.0.0:{port}"))
+        Some(format!("{name}://{}:{port}", bound_host(host.trim())))
     };
     let entries = advertised.split(',');
     let listeners: Vec<_> =
-        entries.map(|entry| to_wildcard(entry).unwrap_or_else(|| entry.to_owned())).collect();
+        entries.map(|entry| to_listener(entry).unwrap_or_else(|| entry.to_owned())).collect();
     statics.set_if_absent("listeners", &listeners.join(","), origin.clone());
 }

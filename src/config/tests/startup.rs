@@ -227,6 +227,9 @@ fn outside_the_image_a_loopback_name_is_listened_on_only_there() {
         ("localhost",      "0",   "localhost"),
         ("127.0.0.2",      "0",   "127.0.0.2"),
         ("[::1]",          "0",   "::1"),
+        ("a.LOCALHOST",    "0",   "localhost"),
+        ("localhost.",     "0",   "localhost"),
+        ("ip6-localhost",  "0",   "::1"),
         ("broker.example", "0",   "0.0.0.0"),
         ("localhost",      "1",   "0.0.0.0"),
     ];
