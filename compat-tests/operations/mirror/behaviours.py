@@ -342,6 +342,7 @@ def acls_need_a_decision_come_before_the_records_and_are_removed_too(source, tar
         wait_until_equal(source, target, "a")
         check_acls()
         run.wait_for("alice: producer_byte_rate")
+        run.wait_for("all its users can read")
         source.run("acls --remove --force --group g")
         run.wait_for("Removed")
         eventually(check_acls)

@@ -136,6 +136,7 @@ fn describe(broker: &Broker) -> OttlaMirrorResponse {
             || (skipped.end == 0 && image.next_producer_id() > 0),
         request_bytes_max: broker.config.load().network.socket_request_max_bytes,
         topics: topics.collect(),
+        allows_everyone_without_acl: broker.config.load().security.allow_everyone_if_no_acl_found,
         ..OttlaMirrorResponse::default()
     }
 }

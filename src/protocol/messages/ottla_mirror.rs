@@ -105,6 +105,7 @@ messages! {
         has_earlier_producers: bool, "0+";
         request_bytes_max: int32, "0+";
         topics: [MirroredTopic], "0+";
+        allows_everyone_without_acl: bool, "0+", tag 0;
     }
 
     /// After an append, this says where the log ends.

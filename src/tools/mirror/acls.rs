@@ -11,6 +11,7 @@ use crate::acls::selection::{AclsByResource, ResourceFilter};
 use crate::admin::{Admin, RequestTarget};
 use crate::{Exception, ToolError, ToolResult, java};
 use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::ottla_mirror::OttlaMirrorResponse;
 use ottla_security::acl::{Permission, ResourceType};
 
 const ANONYMOUS: &str = "User:ANONYMOUS";
@@ -83,6 +84,19 @@ pub fn compare(link: &mut Link) -> Result<(usize, Vec<String>), Exception> {
         }
     }
     Ok((theirs.iter().filter(|it| is_copied(it.0)).map(|it| it.1.len()).sum(), lines))
+}
+
+/// The first [`copy`], which also names what it cannot make equal.
+pub fn copy_and_warn(link: &mut Link, target: &OttlaMirrorResponse) -> Result<(), Exception> {
+    copy(link)?;
+    list_what_stays(link).into_iter().for_each(print_warning);
+    if target.allows_everyone_without_acl {
+        print_warning(
+            "The target has allow.everyone.if.no.acl.found=true, so all its users can read the \
+             copy of a topic that has no ACL. Unless the source has that setting too, remove it.",
+        );
+    }
+    Ok(())
 }
 
 /// Denials come first and go last, so that no step allows what both sides deny.

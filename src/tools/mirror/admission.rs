@@ -51,8 +51,8 @@ pub fn admit(link: &mut Link, mode: Mode, options: &Options, out: &mut Output) -
     // In this order, a topic that another tool has just declared does not look open.
     let existing = link.target.list_topics()?;
     let overview = target::overview(&mut link.target)?;
-    let copies = overview.topics.into_iter().map(|it| (it.name.clone(), it)).into_btree_map();
-    link.principal = overview.principal;
+    let copies = overview.topics.iter().map(|it| (it.name.clone(), it.clone())).into_btree_map();
+    link.principal = overview.principal.clone();
     if mode.is_sample() && !link.selection.names_schemas() && link.registries.is_none() {
         let is_unfinished =
             copies.get(SCHEMAS_TOPIC).is_some_and(|it| it.is_sample && is_closed(it));
@@ -103,13 +103,13 @@ pub fn admit(link: &mut Link, mode: Mode, options: &Options, out: &mut Output) -
     }
     ensure_none(&problems, "Nothing was changed.")?;
     let adds_topics = mode != Mode::CutOver || topics.keys().any(|it| !existing.contains_key(it));
+    let needs_protection = adds_topics && !overview.is_test && !options.has("no-acls");
     if options.has("acls") {
-        acls::copy(link)?;
-        acls::list_what_stays(link).into_iter().for_each(print_warning);
-    } else if adds_topics && !overview.is_test && !options.has("no-acls") {
+        acls::copy_and_warn(link, &overview)?;
+    } else if needs_protection {
         acls::ensure_source_has_none(link)?;
     }
-    if adds_topics && !overview.is_test && !options.has("no-acls") {
+    if needs_protection {
         acls::describe_other_protection(link).into_iter().for_each(print_warning);
     }
     close(link, &open_topics, &copies, out)
