@@ -16,8 +16,6 @@ x-settings: &settings
   KAFKA_LISTENERS: HOST://:9092,NETWORK://:19092,CONTROLLER://:9093
   KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: HOST:PLAINTEXT,NETWORK:PLAINTEXT,CONTROLLER:PLAINTEXT
   KAFKA_INTER_BROKER_LISTENER_NAME: NETWORK
-  KAFKA_DEFAULT_REPLICATION_FACTOR: "3"
-  KAFKA_MIN_INSYNC_REPLICAS: "2"
   KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS: "0"
 
 services:
@@ -49,7 +47,7 @@ services:
       KAFKA_ADVERTISED_LISTENERS: HOST://127.0.0.1:9094,NETWORK://kafka-3:19092
     volumes: ["data-3:/var/lib/kafka/data"]
 
-  # Partitions are placed on the brokers that are up, so topics are created when all three are.
+  # Topics are created when all three nodes are up, so that each leads a third of the partitions.
   topics:
     image: ottla:latest
     depends_on:

@@ -16,6 +16,20 @@ spec:
     - { name: controller, port: 9093 }
     - { name: http, port: 9664 }
 ---
+# No port asks for a login. So only the nodes reach the controllers, and only this namespace the rest.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: ottla
+  labels: { app.kubernetes.io/name: ottla }
+spec:
+  podSelector:
+    matchLabels: { app.kubernetes.io/name: ottla }
+  ingress:
+    - from: [{ podSelector: { matchLabels: { app.kubernetes.io/name: ottla } } }]
+    - from: [{ podSelector: {} }]
+      ports: [{ port: 9092 }, { port: 9664 }, { port: 8081 }]
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -84,10 +98,6 @@ spec:
               value: PLAINTEXT://:9092,CONTROLLER://:9093
             - name: KAFKA_ADVERTISED_LISTENERS
               value: PLAINTEXT://$(POD_NAME).ottla.$(POD_NAMESPACE).svc:9092
-            - name: KAFKA_DEFAULT_REPLICATION_FACTOR
-              value: "3"
-            - name: KAFKA_MIN_INSYNC_REPLICAS
-              value: "2"
           ports:
             - { name: kafka, containerPort: 9092 }
             - { name: controller, containerPort: 9093 }

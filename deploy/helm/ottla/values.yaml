@@ -58,6 +58,9 @@ tls:
 sasl:
   # A Secret whose key `users` is user:password[,user:password]... The first user is the nodes' own, and a super user.
   existingSecret: ""
+# Without SASL, a NetworkPolicy admits only these peers to the ports for clients. By default they are the pods of this namespace.
+clients:
+  - podSelector: {}
 
 external:
   # NodePort or LoadBalancer gives each broker a Service for clients outside Kubernetes.
@@ -98,7 +101,7 @@ serviceAnnotations: {}
 serviceAccountAnnotations: {}
 # An existing account for the nodes, in place of the chart's own.
 serviceAccountName: ""
-# More objects for the release, such as a NetworkPolicy or a Certificate. They may contain templates.
+# More objects for the release, such as a Certificate. They may contain templates.
 extraObjects: []
 
 # These go to the nodes' pods as they are.

@@ -89,7 +89,7 @@ def application_can_ask_for_the_name():
 def what_cannot_change_is_as_in_0_4_0():
     def fixed(objects):
         spec = of_kind(objects, "StatefulSet")[0]["spec"]
-        return names(objects), [spec[key] for key in ("serviceName", "selector", "volumeClaimTemplates", "podManagementPolicy")]
+        return [it for it in names(objects) if it[0] != "NetworkPolicy"], [spec[key] for key in ("serviceName", "selector", "volumeClaimTemplates", "podManagementPolicy")]
 
     old = fixed(render(ALL_OBJECTS, chart=OLD_CHART, release="prod"))
     expect(fixed(render({**ALL_OBJECTS, "commonLabels": MARK, "podLabels": MARK}, release="prod")), old)
@@ -172,7 +172,24 @@ def objects_can_be_left_out_and_added():
     extra = [{"kind": "Secret", "metadata": {"name": "{{ .Release.Name }}-a"}}, "kind: ConfigMap\nmetadata: { name: b }"]
     off = {"enabled": False}
     objects = render({"hook": off, "podDisruptionBudget": off, "scaleGuard": False, "serviceAccountName": "a", "extraObjects": extra})
-    expect(names(objects), [("ConfigMap", "b"), ("Secret", "shop-a"), ("Service", "shop"), ("StatefulSet", "shop")])
+    expect(names(objects), [
+        ("ConfigMap", "b"), ("NetworkPolicy", "shop-nodes"), ("Secret", "shop-a"), ("Service", "shop"), ("StatefulSet", "shop"),
+    ])
+
+
+def without_a_login_only_the_namespace_is_admitted_and_only_the_nodes_to_their_ports():
+    def rules(objects):
+        [policy] = of_kind(objects, "NetworkPolicy")
+        return policy["spec"]["ingress"]
+
+    nodes, clients = rules(render())
+    for peer, pod in zip(nodes["from"], pods({}), strict=True):
+        assert peer["podSelector"]["matchLabels"].items() <= pod["metadata"]["labels"].items(), peer
+    expect(clients, {"from": [{"podSelector": {}}], "ports": [{"port": 9092}, {"port": 9664}, {"port": 8081}]})
+    expect(rules(yaml.safe_load_all((DEPLOY / "kubernetes/ottla.yaml").read_text()))[1], clients)
+    expect(rules(render({"clients": []})), [nodes])
+    expect([it["ports"] for it in rules(render(ALL_OBJECTS))[2:]], [[{"port": 9094}], [{"port": 9664}]])
+    expect(of_kind(render({"sasl": {"existingSecret": "a"}}), "NetworkPolicy"), [])
 
 
 def monitors_and_load_balancers_are_rendered():
@@ -222,6 +239,6 @@ check_each([
     names_can_be_chosen, application_can_ask_for_the_name, what_cannot_change_is_as_in_0_4_0, defaults_of_0_4_0_suffice,
     labels_and_annotations_arrive_but_leave_the_selectors, pod_values_arrive, placement_adds_to_the_charts_rules,
     only_the_nodes_wait_for_secrets, objects_can_be_left_out_and_added, monitors_and_load_balancers_are_rendered,
-    manifest_has_the_charts_probes_and_budget,
+    manifest_has_the_charts_probes_and_budget, without_a_login_only_the_namespace_is_admitted_and_only_the_nodes_to_their_ports,
 ])
 verdicts.finish()

@@ -1,0 +1,23 @@
+{{- /* With SASL, every port asks for a login. */}}
+{{- if not .Values.sasl.existingSecret }}
+{{- $nodes := include "ottla.selector" . | fromJson }}
+{{- $hook := dict "app.kubernetes.io/name" (print (include "ottla.name" .) "-hook") "app.kubernetes.io/instance" .Release.Name -}}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {{ include "ottla.metadata" (dict "root" . "name" (print (include "ottla.fullname" .) "-nodes")) }}
+spec:
+  podSelector: { matchLabels: {{ toJson $nodes }} }
+  ingress:
+    - from: [{ podSelector: { matchLabels: {{ toJson $nodes }} } }, { podSelector: { matchLabels: {{ toJson $hook }} } }]
+    {{- with hasKey .Values "clients" | ternary .Values.clients (list (dict "podSelector" dict)) }}
+    - from: {{ toJson . }}
+      ports: [{ port: 9092 }, { port: 9664 }, { port: 8081 }]
+    {{- end }}
+    {{- if .Values.external.type }}
+    - ports: [{ port: 9094 }]
+    {{- end }}
+    {{- if .Values.monitoring.podMonitor }}
+    - from: [{ namespaceSelector: {}, podSelector: { matchLabels: { app.kubernetes.io/name: prometheus } } }]
+      ports: [{ port: 9664 }]
+    {{- end }}
+{{- end }}
