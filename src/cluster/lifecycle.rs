@@ -91,6 +91,8 @@ fn is_duplicate(error: &ControllerClientError) -> bool {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum BrokerPhase {
     Running,
+    /// The followers are fetching what this broker has acknowledged.
+    Draining,
     HandingOver,
     Fencing,
     /// The controller has released the broker, or the broker has stopped waiting for that.
@@ -150,7 +152,8 @@ impl BrokerLifecycle {
                 broker_epoch: self.epoch,
                 metadata_offset,
                 wants_fence: is_stalled || phase == BrokerPhase::Fencing,
-                wants_shutdown: phase != BrokerPhase::Running,
+                wants_shutdown: phase > BrokerPhase::Draining,
+                announces_shutdown: phase == BrokerPhase::Draining,
             };
             let deadline = started + self.interval.max(HEARTBEAT_TIMEOUT_MIN);
             let result = self.controller.submit(request, deadline).await;
@@ -249,6 +252,11 @@ impl BrokerLifecycle {
         while !is_awaited(&self.controller.image()) && applied.changed().await.is_ok() {}
     }
 
+    /// Has the brokers that stop at the same time wait for this one's [`Self::shut_down`].
+    pub fn announce_shutdown(&self) {
+        self.phase.send_modify(|phase| *phase = BrokerPhase::Draining.max(*phase));
+    }
+
     /// Hands this broker's leaderships over and has it fenced, so that clients turn elsewhere
     /// before its listeners close. This gives up early enough if the quorum is gone.
     pub async fn shut_down(&self, deadline: Instant) {
@@ -257,9 +265,16 @@ impl BrokerLifecycle {
             return self.stop();
         }
         let mut phases = self.phase.subscribe();
+        let started = clock.now();
         for step in [BrokerPhase::HandingOver, BrokerPhase::Fencing] {
             if step == BrokerPhase::Fencing {
-                let handover = self.wait_for_image(|image| !self.is_handing_over(image));
+                // A controller that answers and leaves this broker active waits for another to drain.
+                let is_answered = *self.renewed_at.borrow() >= Some(started);
+                let is_held = |image: &Image| {
+                    is_answered && image.broker(self.id).is_some_and(|own| own.is_active())
+                };
+                let handover =
+                    self.wait_for_image(|image| !self.is_handing_over(image) && !is_held(image));
                 clock
                     .timeout_at(deadline.min(clock.deadline_in(HANDOVER_WAIT_MAX)), handover)
                     .await;

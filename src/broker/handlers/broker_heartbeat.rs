@@ -71,6 +71,7 @@ async fn heartbeat(
         metadata_offset: request.current_metadata_offset,
         wants_fence: request.want_fence,
         wants_shutdown: request.want_shut_down,
+        announces_shutdown: request.announces_shutdown,
     };
     node_result(controller.submit(params).await)
 }

@@ -436,6 +436,23 @@ fn brokers_that_shut_down_together_all_stay_eligible() {
 }
 
 #[test]
+fn brokers_that_shut_down_wait_two_seconds_for_one_that_has_announced_the_same() {
+    for (seconds, summary) in
+        [(1, "isr  elr 123 leader none epoch 1"), (2, "isr  elr 1 leader none epoch 1")]
+    {
+        let mut fixture = fixture("1");
+        let announcement =
+            BrokerHeartbeatParams { announces_shutdown: true, ..fixture.heartbeat(1) };
+        fixture.submit(announcement).unwrap();
+        assert!(!fixture.ask_to_shut_down(2) && !fixture.ask_to_shut_down(3));
+        fixture.advance_to(seconds);
+        fixture.ask_to_shut_down(2);
+        fixture.ask_to_shut_down(1);
+        assert_eq!(fixture.summary(), summary);
+    }
+}
+
+#[test]
 fn an_operator_waits_for_the_reports_of_brokers_that_are_up() {
     let mut fixture = fixture("1");
     fixture.set_isr(&[1]);
