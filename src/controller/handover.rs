@@ -55,15 +55,15 @@ impl LeaderElection<'_> {
     }
 
     /// A leader that a stop leaves alone goes on acknowledging `acks=1`, and has nobody to hand over to.
-    /// So after brokers 3, 2 and 1 have stopped in turn, 2 must not lead before 1 is back. Whoever sets
-    /// `min.insync.replicas` gets Kafka's rule.
+    /// So after brokers 3, 2 and 1 have stopped in turn, 2 must not lead before 1 is back. With a
+    /// `min.insync.replicas` above 2, Kafka's rule stays, which its tests rely on.
     pub fn disqualify_stopped_replicas(
         &self,
         change: &mut PartitionChangeBuilder<'_>,
         topic: &TopicImage,
     ) {
         let is_alone = change.target.isr.len() == 1;
-        if !is_alone || topic.is_internal() || !self.image.has_default_min_isr(&topic.name) {
+        if !is_alone || topic.is_internal() || self.min_isr(topic, &change.target) > 2 {
             return;
         }
         for id in &change.current.isr {

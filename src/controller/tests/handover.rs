@@ -143,8 +143,11 @@ fn cancelling_waits_for_the_handover_of_an_added_leader_while_an_original_is_out
 
 #[test]
 fn after_brokers_have_stopped_one_by_one_the_partition_waits_for_the_last() {
-    for order in [[3, 2, 1], [3, 1, 2]] {
+    for (order, sets_minimum) in [([3, 2, 1], false), ([3, 1, 2], false), ([3, 2, 1], true)] {
         let mut fixture = fixture();
+        if sets_minimum {
+            fixture.set_min_isr(ConfigResourceType::Topic, "t", "2");
+        }
         order.into_iter().for_each(|id| fixture.stop(id));
         let [_, second, last] = order;
         fixture.start_after_stop(second);
