@@ -58,7 +58,10 @@ pub(super) fn automatic_min_isr(
 }
 
 fn usable_brokers(image: &Image) -> Vec<BrokerId> {
-    let usable = image.brokers().filter(|broker| broker.is_active() && !broker.is_cordoned());
+    let is_throwaway = image.is_throwaway();
+    let usable = image.brokers().filter(|broker| {
+        broker.is_active() && !broker.is_cordoned() && broker.is_throwaway() == is_throwaway
+    });
     let marks = image.node_marks();
     usable.map(|broker| broker.id).filter(|id| !marks.is_retired(*id)).collect()
 }

@@ -75,7 +75,8 @@ fn derive(image: &Image, cx: &ControllerContext<'_>) -> Option<(i32, MinIsrOrigi
     let has_override =
         brokers.any(|(it, set)| !it.name.is_empty() && set.contains_key(MIN_ISR_KEY));
     // A smaller cluster shows Kafka's value, which is the one that its partitions have.
-    let is_large = has_default || image.brokers().count() >= DEFAULT_REPLICATION_FACTOR as usize;
+    let lasting_count = image.brokers().filter(|it| !it.is_throwaway()).count();
+    let is_large = has_default || lasting_count >= DEFAULT_REPLICATION_FACTOR as usize;
     Some((if is_large && !has_override { DEFAULT_MIN_ISR } else { 1 }, MinIsrOrigin::Default))
 }
 
@@ -100,8 +101,16 @@ pub fn describe_topic_configs(
     let overrides = image.topic_configs(&topic.name).cloned().unwrap_or_default();
     let mut entries = config.describe_topic(&overrides, keys);
     let is_exempt = topic.partition(0).is_some_and(|it| !it.takes_default_min_isr());
-    if is_exempt && image.has_default_min_isr(&topic.name) {
+    if !image.has_default_min_isr(&topic.name) {
+        return entries;
+    }
+    if is_exempt {
         ConfigEntry::show_default(&mut entries, MIN_ISR_KEY, 1);
+    } else if let Some(entry) = entries.iter_mut().find(|it| it.name == MIN_ISR_KEY)
+        && let Some(default) = entry.synonyms.last_mut()
+    {
+        // By this, a tool tells the default from a 2 that somebody has set.
+        default.value.clone_from(&entry.value);
     }
     entries
 }

@@ -29,6 +29,14 @@ impl ReplicaCount {
         chosen.map_or(Self::UpTo(DEFAULT_REPLICATION_FACTOR), Self::Exactly)
     }
 
+    /// The fewest brokers that will do.
+    fn min(self) -> usize {
+        match self {
+            Self::Exactly(count) => count.max(1) as usize,
+            Self::UpTo(_) => 1,
+        }
+    }
+
     /// For partitions that are added to `topic`.
     pub fn like(topic: &TopicImage) -> Self {
         match topic.wanted_replicas() {
@@ -61,7 +69,7 @@ impl<'a> ReplicaPlacer<'a> {
     /// Replicas are spread over racks first, then over the brokers of each rack. The leader (the first
     /// replica) rotates. A fenced broker is used only when its rack has no other left, and never as the
     /// leader, and so is one in maintenance. One that the balancer has given up is used only when there are
-    /// too few others. A retired broker, or one in controlled shutdown, is not used.
+    /// too few others, and so is a throwaway one. A retired broker, or one in controlled shutdown, is not used.
     pub fn place(
         &self,
         start: i32,
@@ -76,6 +84,10 @@ impl<'a> ReplicaPlacer<'a> {
                 && (broker.is_fenced || !broker.in_controlled_shutdown)
         };
         let mut usable: Vec<_> = image.brokers().filter(is_usable).collect();
+        let lasting_count = usable.iter().filter(|it| !it.is_throwaway()).count();
+        if lasting_count >= replicas.min() {
+            usable.retain(|it| !it.is_throwaway());
+        }
         let (requested, wanted_replicas) = match replicas {
             ReplicaCount::Exactly(requested) => (requested, 0),
             ReplicaCount::UpTo(wanted) if !image.has_replication() => (1, wanted),

@@ -2,7 +2,7 @@
 //!
 //! A node states in its registration what its own file says, so that the controller knows all files.
 
-use crate::{ConfigResource, FeatureRange, Image, PartitionRegistration};
+use crate::{BrokerRegistration, ConfigResource, FeatureRange, Image, PartitionRegistration};
 
 pub const MIN_ISR_KEY: &str = "min.insync.replicas";
 /// With this many replicas and [`DEFAULT_MIN_ISR`], writes go on without any one of them.
@@ -54,6 +54,13 @@ impl MinIsrOrigin {
     pub(super) fn from_number(number: i8) -> Self {
         let known = [Self::Default, Self::Files, Self::Operator];
         known.into_iter().find(|it| *it as i8 == number).unwrap_or_default()
+    }
+}
+
+impl BrokerRegistration {
+    /// Its data may end with it, so beside lasting brokers it gets no replicas unasked.
+    pub fn is_throwaway(&self) -> bool {
+        self.features.iter().any(|it| *it.name == *THROWAWAY_FEATURE)
     }
 }
 
@@ -127,8 +134,7 @@ impl Image {
 
     /// Whether Kafka's defaults apply. One throwaway broker must not lower those of a lasting cluster.
     pub fn is_throwaway(&self) -> bool {
-        let is_mark = |feature: &FeatureRange| *feature.name == *THROWAWAY_FEATURE;
-        !self.brokers.is_empty() && self.brokers().all(|it| it.features.iter().any(is_mark))
+        !self.brokers.is_empty() && self.brokers().all(|it| it.is_throwaway())
     }
 
     /// About how many replicas a new topic gets. `own` is the factor that is set on this node.

@@ -67,6 +67,8 @@ def change_factor() -> None:
         rig.check_refused("replication-factor --topic bulk --factor 1", "min.insync.replicas=2")
         rig.check_refused("replication-factor --topic bulk --factor 4", "only 3 broker(s)")
         rig.check_spread(2)
+        rig.create("unset", [[1, 2, 3]])
+        rig.execute("replication-factor --topic unset --factor 1", "The replication factor is 1.")
 
 
 def begin_slowly(rig: Rig, line: str) -> subprocess.Popen:

@@ -38,7 +38,7 @@ impl ControllerFixture {
         min_isr.min(self.partition().min_isr_max())
     }
 
-    fn set_min_isr(&mut self, kind: ConfigResourceType, name: &str, value: &str) {
+    pub(super) fn set_min_isr(&mut self, kind: ConfigResourceType, name: &str, value: &str) {
         let edit = ConfigEdit { key: MIN_ISR_KEY.into(), operation: 0, value: Some(value.into()) };
         let results = self.submit(AlterConfigsParams {
             recipient: Recipient::Broker(BrokerId(1)),
@@ -74,14 +74,15 @@ fn a_number_of_replicas_that_a_client_or_any_file_has_chosen_stays() {
 }
 
 #[test]
-fn kafkas_defaults_apply_only_if_all_brokers_are_throwaway() {
-    for (lasting_count, replicas, min_isr) in [(0, 1, 1), (1, 3, 2)] {
+fn throwaway_brokers_count_only_if_there_are_no_others() {
+    for (lasting_count, replicas, min_isr) in [(0, 1, 1), (2, 2, 1), (3, 3, 2)] {
         let mut fixture = ControllerFixture::without_settings(lasting_count);
         let mark = FeatureRange { name: THROWAWAY_FEATURE.into(), min: 0, max: 0 };
         let throwaway = [features(&[]), vec![mark]].concat();
-        (2..=4).for_each(|id| fixture.join(id, throwaway.clone()));
+        (4..=6).for_each(|id| fixture.join(id, throwaway.clone()));
         fixture.create_topic("t", 1, -1);
         assert_eq!(fixture.replica_counts().0, replicas);
+        assert!(fixture.partition().replicas.iter().all(|id| (id.0 >= 4) == (lasting_count == 0)));
         assert_eq!(fixture.image().stored_min_isr().unwrap_or(1), min_isr);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::layout::{Layout, check_visibility, min_isrs};
+use super::layout::{Layout, check_visibility, chosen_min_isrs};
 use super::moves::Plan;
 use super::{EXECUTE, NOT_EXECUTED, THROTTLE, connect, list_of, throttle_rate};
 use crate::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, OptionSpec, Options, flag, value};
@@ -35,7 +35,7 @@ pub fn main(arguments: &[String], out: &mut Output) -> ToolResult {
     let layout = Layout::fetch(admin, &options)?;
     let topics = chosen_topics(&options, &layout)?;
     let names = Vec::from_iter(topics.iter().copied());
-    for (topic, min_isr) in min_isrs(admin, &names)? {
+    for (topic, min_isr) in chosen_min_isrs(admin, &names)? {
         let shrinks =
             layout.topics[topic].partitions.iter().any(|it| it.replica_nodes.len() > factor);
         ensure(

@@ -17,7 +17,7 @@ use crate::reassign::{Assignment, assignment_of};
 use crate::{Exception, ToolError, ToolResult, java};
 use ottla_base::common::{BrokerId, CompactSort, IntoBTree, TopicPartition};
 use ottla_controller::{ConfigOperation, LogSize, PlanSpace};
-use ottla_metadata::{MAINTENANCE_KEY, RETIRED_KEY, parse_node_ids};
+use ottla_metadata::{MAINTENANCE_KEY, MIN_ISR_KEY, RETIRED_KEY, parse_node_ids};
 use ottla_protocol::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsResult,
 };
@@ -147,9 +147,28 @@ pub fn has_throttles(admin: &mut Admin) -> ToolResult<bool> {
 
 /// The `min.insync.replicas` of each of these topics that still exists.
 pub fn min_isrs<'a>(admin: &mut Admin, topics: &[&'a str]) -> ToolResult<BTreeMap<&'a str, usize>> {
+    min_isrs_where(admin, topics, |_| true)
+}
+
+/// Like [`min_isrs`], without the default, which falls with the number of replicas.
+pub fn chosen_min_isrs<'a>(
+    admin: &mut Admin,
+    topics: &[&'a str],
+) -> ToolResult<BTreeMap<&'a str, usize>> {
+    min_isrs_where(admin, topics, |entry| {
+        entry.synonyms.last().is_none_or(|default| default.value != entry.value)
+    })
+}
+
+fn min_isrs_where<'a>(
+    admin: &mut Admin,
+    topics: &[&'a str],
+    is_wanted: fn(&ConfigEntry) -> bool,
+) -> ToolResult<BTreeMap<&'a str, usize>> {
     let results = topics.iter().zip(admin.describe_configs(ResourceType::Topic, topics)?);
     let minimums = results.filter_map(|(topic, entries)| {
-        Some((*topic, value_of(&entries.ok()?, "min.insync.replicas").parse().ok()?))
+        let entry = entries.ok()?.into_iter().find(|it| it.name.as_str() == MIN_ISR_KEY);
+        Some((*topic, entry.filter(is_wanted)?.value?.parse().ok()?))
     });
     Ok(minimums.into_btree_map())
 }
