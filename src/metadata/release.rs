@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use crate::{FeatureRange, MIRROR_FEATURE, REMOTE_FEATURE};
+use crate::{FeatureRange, MIRROR_FEATURE, REMOTE_FEATURE, REPLICATION_FEATURE};
 
 /// The oldest release whose nodes may be in one cluster with this one's.
 pub const PREVIOUS_RELEASE: Release = Release::V0_5;
@@ -42,11 +42,12 @@ impl Release {
     }
 
     /// The latest release that registers with `features`. Without a bucket, 0.4.0 registers exactly
-    /// as 0.5.0 does.
+    /// as 0.5.0 does. What has none of Ottla's features is no old release, but one of Kafka's tests.
     pub fn latest_with(features: &[FeatureRange]) -> Self {
         let level_max = |name: &str| features.iter().find(|it| *it.name == *name).map(|it| it.max);
         match Self::stated_in(features) {
             Some(release) => release,
+            None if level_max(REPLICATION_FEATURE).is_none() => Self::V0_5,
             None if level_max(MIRROR_FEATURE).is_none() => Self::V0_3,
             None if level_max(REMOTE_FEATURE) == Some(1) => Self::V0_4,
             None => Self::V0_5,
@@ -68,12 +69,14 @@ mod tests {
     fn a_registration_shows_the_latest_release_that_can_have_sent_it() {
         let feature = |name: &str, max| FeatureRange { name: name.into(), min: 0, max };
         let mirror = || feature(MIRROR_FEATURE, 1);
+        let replication = || feature(REPLICATION_FEATURE, 1);
         for (features, release) in [
-            (vec![feature("ottla.security.version", 1)], "0.3.0"),
-            (vec![mirror(), feature(REMOTE_FEATURE, 1)], "0.4.0"),
-            (vec![mirror(), feature(REMOTE_FEATURE, 2)], "0.5.0"),
-            (vec![mirror()], "0.5.0"),
-            (vec![mirror(), feature("ottla.release.x", 0)], "0.5.0"),
+            (vec![feature("metadata.version", 25)], "0.5.0"),
+            (vec![replication()], "0.3.0"),
+            (vec![replication(), mirror(), feature(REMOTE_FEATURE, 1)], "0.4.0"),
+            (vec![replication(), mirror(), feature(REMOTE_FEATURE, 2)], "0.5.0"),
+            (vec![replication(), mirror()], "0.5.0"),
+            (vec![replication(), mirror(), feature("ottla.release.x", 0)], "0.5.0"),
             (vec![feature("ottla.release.1.12", 0)], "1.12.0"),
         ] {
             assert_eq!(Release::latest_with(&features).to_string(), release, "{features:?}");
