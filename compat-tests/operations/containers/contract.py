@@ -284,7 +284,7 @@ def wurstmeisters_variables_give_topics_address_and_id() -> None:
     kafka = start(
         *variables(KAFKA_CREATE_TOPICS="a:3:1,b:2:1:compact", KAFKA_LOG_DIRS="/kafka/logs"),
         *variables(HOSTNAME_COMMAND="echo localhost", PORT_COMMAND="expr 9000 + 92"),
-        *variables(KAFKA_ADVERTISED_PORT="_{PORT_COMMAND}", KAFKA_ZOOKEEPER_CONNECT="zookeeper:2181"),
+        *variables(KAFKA_ADVERTISED_PORT="_{PORT_COMMAND}"),
         *variables(BROKER_ID_COMMAND="echo 5", RACK_COMMAND="echo north"),
         *variables(CUSTOM_INIT_SCRIPT="echo num.partitions=4 >> $KAFKA_HOME/config/server.properties"),
         command=["start-kafka.sh"],

@@ -68,7 +68,6 @@ class ClusterComposeFile:
     broker_count: int
     # The services that are only controllers.
     controllers: tuple[str, ...] = ()
-    is_replicated: bool = False
 
     def up(self) -> list[Container]:
         ids = range(1, self.broker_count + 1)
@@ -80,8 +79,7 @@ class ClusterComposeFile:
         """A broker that returns gets its replicated partitions back only minutes later."""
 
         def has_leaders() -> bool:
-            found = leaders("orders", "localhost:9093")
-            return set() < found <= ids if self.is_replicated else found == ids
+            return set() < leaders("orders", "localhost:9093") <= ids
 
         wait_until(has_leaders, f"the leaders are {ids}")
 
@@ -90,7 +88,7 @@ class ClusterComposeFile:
         [first, *_] = self.up()
         exchange(HOST, "kafka-2:19092", first.network())
         first.stop()
-        self.wait_for_leaders(ids - {1} if self.is_replicated else ids - {1} | {-1})
+        self.wait_for_leaders(ids - {1})
         compose(self.path, "start", "kafka-1")
         self.wait_for_leaders(ids)
         expect_records(GREETINGS)

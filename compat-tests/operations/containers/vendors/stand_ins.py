@@ -166,3 +166,9 @@ def redpanda_the_admin_port_is_no_way_around_ottlas_own_logins() -> None:
     options = ["--read-only", "--publish=9644:9644", "--publish=8081:8081", "--env=OTTLA_SASL=shop:hush"]
     start(*options, command=["redpanda start"])
     equal([create_user(Http("localhost:9644"), "guest"), Http("localhost:8081").register()], [403, 401])
+
+
+@test
+def redpanda_the_admin_port_creates_no_user_for_a_stranger() -> None:
+    start("--publish=9644:9644", command=["redpanda start --set redpanda.enable_sasl=true"])
+    equal(create_user(Http("localhost:9644"), "admin"), 403)

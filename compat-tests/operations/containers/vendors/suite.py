@@ -63,7 +63,7 @@ TESTS: dict[str, Test] = {
         f"{SHIPPED}/compose.yaml", topics=TOPICS, has_volume=True
     ).check,
     "compose: three nodes of deploy/compose": ClusterComposeFile(
-        f"{SHIPPED}/cluster.yaml", 3, is_replicated=True
+        f"{SHIPPED}/cluster.yaml", 3
     ).check,
     "compose: a controller and two brokers": ClusterComposeFile(
         "compose/separate-roles.yaml", 2, controllers=("controller",)
@@ -72,7 +72,6 @@ TESTS: dict[str, Test] = {
         "compose/zookeeper-ensemble.yaml",
         2,
         controllers=("zookeeper-1", "zookeeper-2", "zookeeper-3"),
-        is_replicated=True,
     ).check,
     "compose: a ZooKeeper, and volumes only for the brokers": check_brokers_with_volumes,
     "a broker that waits for ZooKeeper says why, and can be stopped": check_service_without_variables,
