@@ -19,9 +19,10 @@ impl Image {
         self.deleted_ids.push_back(id);
     }
 
-    /// A recovery, whose record is of no broker's epoch, may have lost the return of a deleted topic.
+    /// A recovery may have lost the return of a deleted topic. Its `record`, which has just been applied, is
+    /// of no broker's epoch. So is that of a first mirror.
     pub(super) fn forget_deletions_if_recovered(&mut self, record: &ProducerIdsRecord) {
-        if record.broker_epoch < 0 {
+        if record.broker_epoch < 0 && self.was_recovered() {
             self.deleted_ids.clear();
         }
     }
@@ -66,6 +67,8 @@ mod tests {
         let (mut image, mut copy) = (Image::default(), Image::default());
         let [earlier, later] = [7, 8].map(|number| TopicId(Uuid::from_u128(number)));
         image.note_deletion(earlier);
+        image.apply_record(&ProducerIdsRecord { broker_epoch: -1, ..Default::default() }.into());
+        assert_eq!(image.deleted_topic_ids(), [earlier].into(), "a mirror loses nothing");
         let next_producer_id = Image::RECOVERY_PRODUCER_ID_GAP;
         let recovery =
             ProducerIdsRecord { next_producer_id, broker_epoch: -1, ..Default::default() };
