@@ -122,7 +122,8 @@ async fn announce_wait(env: &Env, connect: &ZooKeeperConnect, timeout: Duration)
     pending().await
 }
 
-/// Returns the address with the best finding. A quick stranger must not hide a late controller.
+/// Returns the address with the best finding. A quick stranger must not hide a late controller,
+/// but a test cannot wait for one.
 async fn ask_all(env: &Env, addresses: &[String], patience: Patience) -> (String, Finding) {
     let (sender, mut receiver) = mpsc::unbounded_channel();
     for address in addresses {
@@ -134,7 +135,8 @@ async fn ask_all(env: &Env, addresses: &[String], patience: Patience) -> (String
     }
     drop(sender);
     let mut best = (String::new(), Finding::Silence);
-    while best.1 != Finding::Controller
+    let sufficient = if patience.is_throwaway { Finding::OwnHost } else { Finding::Controller };
+    while best.1 > sufficient
         && let Some(next) = receiver.recv().await
     {
         if next.1 <= best.1 {
