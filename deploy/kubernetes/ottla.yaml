@@ -20,7 +20,7 @@ spec:
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: ottla
+  name: ottla-nodes
   labels: { app.kubernetes.io/name: ottla }
 spec:
   podSelector:

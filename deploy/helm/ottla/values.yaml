@@ -59,6 +59,7 @@ sasl:
   # A Secret whose key `users` is user:password[,user:password]... The first user is the nodes' own, and a super user.
   existingSecret: ""
 # Without SASL, a NetworkPolicy admits only these peers to the ports for clients. By default they are the pods of this namespace.
+# With none, it leaves those ports to your own policy, also for `external` and `monitoring`.
 clients:
   - podSelector: {}
 

@@ -187,7 +187,7 @@ def without_a_login_only_the_namespace_is_admitted_and_only_the_nodes_to_their_p
         assert peer["podSelector"]["matchLabels"].items() <= pod["metadata"]["labels"].items(), peer
     expect(clients, {"from": [{"podSelector": {}}], "ports": [{"port": 9092}, {"port": 9664}, {"port": 8081}]})
     expect(rules(yaml.safe_load_all((DEPLOY / "kubernetes/ottla.yaml").read_text()))[1], clients)
-    expect(rules(render({"clients": []})), [nodes])
+    expect(rules(render({**ALL_OBJECTS, "clients": []})), [nodes])
     expect([it["ports"] for it in rules(render(ALL_OBJECTS))[2:]], [[{"port": 9094}], [{"port": 9664}]])
     expect(of_kind(render({"sasl": {"existingSecret": "a"}}), "NetworkPolicy"), [])
 

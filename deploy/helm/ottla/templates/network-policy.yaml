@@ -12,12 +12,12 @@ spec:
     {{- with hasKey .Values "clients" | ternary .Values.clients (list (dict "podSelector" dict)) }}
     - from: {{ toJson . }}
       ports: [{ port: 9092 }, { port: 9664 }, { port: 8081 }]
-    {{- end }}
-    {{- if .Values.external.type }}
+    {{- if $.Values.external.type }}
     - ports: [{ port: 9094 }]
     {{- end }}
-    {{- if .Values.monitoring.podMonitor }}
+    {{- if $.Values.monitoring.podMonitor }}
     - from: [{ namespaceSelector: {}, podSelector: { matchLabels: { app.kubernetes.io/name: prometheus } } }]
       ports: [{ port: 9664 }]
+    {{- end }}
     {{- end }}
 {{- end }}
