@@ -67,18 +67,18 @@ def check_errors(broker, java, role, api):
 
 
 @contextlib.contextmanager
-def producer(broker, *arguments):
+def producer(broker, *arguments, exit_code=0):
     """Yields a function that types a line, and the file with the tool's stderr."""
     command = [binary(), "tools", "console-producer", "--bootstrap-server", broker.bootstrap, "--topic", "lines", *arguments]
     with tempfile.NamedTemporaryFile() as log, subprocess.Popen(command, stdin=subprocess.PIPE, stderr=log, text=True) as process:
         yield lambda line: print(line, file=process.stdin, flush=True), Path(log.name)
-    expect(process.returncode, 0, "the exit code")
+    expect(process.returncode, exit_code, "the exit code")
 
 
 def the_lines_after_a_refusal_arrive():
     with KitBroker(topics=["lines:1"]) as broker:
         broker.kit.inject({"api": "Metadata", "topic": "lines"}, error="TOPIC_AUTHORIZATION_FAILED")
-        with producer(broker) as (type_line, log):
+        with producer(broker, exit_code=1) as (type_line, log):
             type_line("refused\nsecond\nthird")
             wait_until(lambda: "TopicAuthorizationException" in log.read_text())
         expect(end_offsets(broker, "lines"), [2])
