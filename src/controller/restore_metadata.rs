@@ -84,6 +84,10 @@ fn adapt_partition(record: &PartitionRecord, image: &Image) -> Option<PartitionR
         [id] if is_active(image, BrokerId(id)) => {
             PartitionRecord { leader: id, isr: vec![id], ..record.clone() }
         }
-        _ => PartitionRecord { last_known_elr: Some(record.replicas.clone()), ..record.clone() },
+        _ => PartitionRecord {
+            last_known_elr: Some(record.replicas.clone()),
+            awaits_second_replica: record.replicas.len() > 1,
+            ..record.clone()
+        },
     })
 }

@@ -27,6 +27,10 @@ impl From<SubmitError> for ApiError {
             SubmitError::NotReady(NotReadyError::NotLeader) => {
                 Code::NoLeader.with("The leader of _schemas has changed")
             }
+            // A follower is usually back within moments, as after a start, so the request is repeated.
+            SubmitError::NotReady(NotReadyError::NotEnoughReplicas) => {
+                Code::NoLeader.with(format!("_schemas has {error}"))
+            }
             SubmitError::Interrupted => Code::Timeout
                 .with("_schemas lost its leader or replicas; the request may have taken effect"),
             _ => Code::Store.with(format!("_schemas is not available: {error}")),

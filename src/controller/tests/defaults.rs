@@ -4,6 +4,7 @@ use super::*;
 use ottla_metadata::{
     FeatureRange, MIN_ISR_KEY, RELEASE_FEATURE, StatedSetting, THROWAWAY_FEATURE,
 };
+use ottla_protocol::records::metadata::{PartitionRecord, TopicRecord};
 
 /// The features of a node of this release, whose file has the `stated` settings.
 pub(super) fn features(stated: &[(StatedSetting, i32)]) -> Vec<FeatureRange> {
@@ -108,6 +109,24 @@ fn a_topic_that_is_created_while_two_of_three_brokers_are_down_is_writable() {
     fixture.set_isr(&[1, 2]);
     fixture.set_isr(&[1]);
     assert_eq!(fixture.effective_min_isr(), 2, "two have been in sync");
+}
+
+#[test]
+fn so_is_a_restored_one_whose_followers_are_still_downloading() {
+    let mut fixture = ControllerFixture::without_settings(3);
+    let topic_id = Uuid::from_u128(7);
+    let records = [
+        TopicRecord { name: "t".into(), topic_id, ..Default::default() }.into(),
+        PartitionRecord {
+            topic_id,
+            partition_id: 0,
+            replicas: vec![1, 2, 3],
+            ..Default::default()
+        }
+        .into(),
+    ];
+    fixture.submit(RestoreMetadataParams { records: &records });
+    assert_eq!(fixture.effective_min_isr(), 1);
 }
 
 #[test]

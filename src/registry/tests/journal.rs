@@ -129,7 +129,7 @@ fn an_id_is_not_told_before_its_commit_and_older_ones_are_served_without_replica
         registry.journal.set_not_ready(Some(NotReadyError::NotEnoughReplicas));
         registry.journal.commit_to(1);
         assert_eq!(pending.await.0, 50002);
-        registry.run("POST /subjects/b/versions long -> 50001").await;
+        registry.run("POST /subjects/b/versions long -> 50004").await;
     });
 }
 
