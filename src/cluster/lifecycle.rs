@@ -1,6 +1,7 @@
 //! A broker's registration, heartbeats and controlled shutdown (Kafka: `BrokerLifecycleManager`).
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -14,6 +15,7 @@ use ottla_controller::{
 };
 use ottla_metadata::{BrokerRegistration, Image};
 use ottla_protocol::error::ErrorCode;
+use ottla_replica::IsrManager;
 
 /// When a broker that cannot register first says so. Each attempt writes a record, and gets twice
 /// the time of the last, in case the quorum is merely slow.
@@ -109,6 +111,8 @@ pub struct BrokerLifecycle {
     phase: watch::Sender<BrokerPhase>,
     /// When the last heartbeat was sent that a controller has accepted.
     renewed_at: watch::Sender<Option<Instant>>,
+    /// The broker has given up waiting for its followers.
+    is_undrained: AtomicBool,
 }
 
 impl BrokerLifecycle {
@@ -116,7 +120,7 @@ impl BrokerLifecycle {
         let interval = interval.max(POLL_INTERVAL);
         let (phase, renewed_at) =
             (watch::Sender::new(BrokerPhase::Running), watch::Sender::new(None));
-        Self { controller, id, epoch, interval, phase, renewed_at }
+        Self { controller, id, epoch, interval, phase, renewed_at, is_undrained: false.into() }
     }
 
     /// The epoch of this broker's registration.
@@ -153,7 +157,8 @@ impl BrokerLifecycle {
                 metadata_offset,
                 wants_fence: is_stalled || phase == BrokerPhase::Fencing,
                 wants_shutdown: phase > BrokerPhase::Draining,
-                announces_shutdown: phase == BrokerPhase::Draining,
+                is_draining: phase == BrokerPhase::Draining
+                    || self.is_undrained.load(Ordering::Relaxed),
             };
             let deadline = started + self.interval.max(HEARTBEAT_TIMEOUT_MIN);
             let result = self.controller.submit(request, deadline).await;
@@ -252,9 +257,12 @@ impl BrokerLifecycle {
         while !is_awaited(&self.controller.image()) && applied.changed().await.is_ok() {}
     }
 
-    /// Has the brokers that stop at the same time wait for this one's [`Self::shut_down`].
-    pub fn announce_shutdown(&self) {
+    /// Lets the followers of `leaders` catch up, while the brokers that stop at the same time wait.
+    /// Call [`Self::shut_down`] next.
+    pub async fn drain(&self, leaders: &IsrManager) {
         self.phase.send_modify(|phase| *phase = BrokerPhase::Draining.max(*phase));
+        let lagging_count = leaders.prepare_stop().await;
+        self.is_undrained.store(lagging_count > 0, Ordering::Relaxed);
     }
 
     /// Hands this broker's leaderships over and has it fenced, so that clients turn elsewhere

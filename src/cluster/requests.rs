@@ -132,7 +132,7 @@ impl NodeRequest for BrokerHeartbeatParams {
             current_metadata_offset: self.metadata_offset,
             want_fence: self.wants_fence,
             want_shut_down: self.wants_shutdown,
-            announces_shutdown: self.announces_shutdown,
+            is_draining: self.is_draining,
             ..bare_heartbeat(self.id, self.broker_epoch)
         }
     }

@@ -32,7 +32,7 @@ use ottla_protocol::records::metadata::{
 
 /// The most partition changes in one decision, leaving space for the accompanying broker records.
 const PARTITION_CHANGES_MAX: usize = Decision::<Controller>::RECORDS_MAX - 10;
-/// How long brokers that stop wait for one that has announced its own stop, which takes up to a second.
+/// How long brokers that stop wait for one that is draining, which takes up to a second.
 const DRAIN_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// What the active controller knows beyond the metadata log.
@@ -53,8 +53,8 @@ pub struct ControllerSoftState {
     pub(super) next_wait_warning: Option<Instant>,
     /// By broker epoch, when the brokers that are still active first asked to shut down.
     shutdown_requests: BTreeMap<i64, Instant>,
-    /// When brokers first announced that they would.
-    shutdown_announcements: BTreeMap<BrokerId, Instant>,
+    /// The brokers whose last heartbeat had `is_draining`.
+    pub(super) draining_since: BTreeMap<BrokerId, Instant>,
     pub(super) tokens: TokenSoftState,
     pub(super) restart: Option<RestartProgress>,
 }
@@ -197,11 +197,11 @@ impl ControllerSoftState {
         self.change_brokers(image, records, cx)
     }
 
-    fn note_announcement(&mut self, heartbeat: &BrokerHeartbeatParams, now: Instant) {
-        if heartbeat.announces_shutdown {
-            self.shutdown_announcements.entry(heartbeat.id).or_insert(now);
+    fn note_draining(&mut self, heartbeat: &BrokerHeartbeatParams, now: Instant) {
+        if heartbeat.is_draining {
+            self.draining_since.entry(heartbeat.id).or_insert(now);
         } else {
-            self.shutdown_announcements.remove(&heartbeat.id);
+            self.draining_since.remove(&heartbeat.id);
         }
     }
 
@@ -219,9 +219,10 @@ impl ControllerSoftState {
         let (leaving, staying): (Vec<_>, Vec<_>) =
             active.partition(|it| requests.contains_key(&it.epoch));
         let first_request = leaving.iter().map(|it| requests[&it.epoch]).min()?;
-        self.shutdown_announcements.retain(|_, since| cx.now < *since + DRAIN_WAIT_MAX);
+        let is_awaited =
+            |id| self.draining_since.get(&id).is_some_and(|since| cx.now < *since + DRAIN_WAIT_MAX);
         let is_open = cx.now < first_request + cx.inputs.shutdown_window
-            || staying.iter().any(|it| self.shutdown_announcements.contains_key(&it.id));
+            || staying.iter().any(|it| is_awaited(it.id));
         if is_open && image.has_replication() && !staying.is_empty() {
             return None;
         }
@@ -289,7 +290,7 @@ impl ControllerRequest for BrokerHeartbeatParams {
         let was_heard = soft.sessions.has_heard_from(self.id);
         soft.logs.note_heartbeat(broker, self);
         soft.sessions.renew(self.id, self.metadata_offset, cx);
-        soft.note_announcement(self, cx.now);
+        soft.note_draining(self, cx.now);
         // A broker is caught up once it has applied its own registration record, whose offset is
         // the broker epoch. After a stall it must also have applied its fencing.
         let session = soft.sessions.get_mut(self.id);

@@ -54,20 +54,29 @@ impl LeaderElection<'_> {
         successors
     }
 
-    /// A leader that a stop leaves alone goes on acknowledging `acks=1`, and has nobody to hand over to.
-    /// So after brokers 3, 2 and 1 have stopped in turn, 2 must not lead before 1 is back. With a
-    /// `min.insync.replicas` above 2, Kafka's rule stays, which its tests rely on.
+    /// Keeps replicas from leading without the `acks=1` records of a leader that cannot hand over.
+    ///
+    /// - After brokers 3, 2 and 1 have stopped in turn, 2 must wait for 1, which went on alone. With a
+    ///   `min.insync.replicas` above 2, Kafka's rule stays, which its tests rely on.
+    /// - If all stop at once, they must wait for the leader unless they have caught up with it.
     pub fn disqualify_stopped_replicas(
         &self,
         change: &mut PartitionChangeBuilder<'_>,
         topic: &TopicImage,
     ) {
-        let is_alone = change.target.isr.len() == 1;
-        if !is_alone || topic.is_internal() || self.min_isr(topic, &change.target) > 2 {
+        let last_leader = change.target.leader;
+        let may_miss_records = match change.target.isr.len() {
+            0 => last_leader.is_some_and(|id| self.soft.draining_since.contains_key(&id)),
+            1 => self.min_isr(topic, &change.target) <= 2,
+            _ => false,
+        };
+        if !may_miss_records || topic.is_internal() {
             return;
         }
         for id in &change.current.isr {
-            if self.image.broker(*id).is_some_and(|it| it.in_controlled_shutdown) {
+            let has_stopped = self.image.broker(*id).is_some_and(|it| it.in_controlled_shutdown);
+            let is_last = change.target.isr.is_empty() && last_leader == Some(*id);
+            if has_stopped && !is_last {
                 change.disqualify(*id);
             }
         }

@@ -187,8 +187,8 @@ pub struct BrokerHeartbeatParams {
     pub metadata_offset: i64,
     pub wants_fence: bool,
     pub wants_shutdown: bool,
-    /// The broker will want that as soon as its followers have its records.
-    pub announces_shutdown: bool,
+    /// The broker is stopping, and its followers may lack records that it has acknowledged.
+    pub is_draining: bool,
 }
 
 /// Describes a broker's logs of partitions without a leader, and those that are newer than the

@@ -294,8 +294,7 @@ impl Node {
         if let Some(server) = &self.servers.broker
             && self.context.config.node.controlled_shutdown_enable
         {
-            server.lifecycle.announce_shutdown();
-            server.broker.replicas.isr_manager.prepare_stop().await;
+            server.lifecycle.drain(&server.broker.replicas.isr_manager).await;
             server.lifecycle.shut_down(deadline).await;
         }
         // A slow handover must leave the requests some time.

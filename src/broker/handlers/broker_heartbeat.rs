@@ -71,7 +71,7 @@ async fn heartbeat(
         metadata_offset: request.current_metadata_offset,
         wants_fence: request.want_fence,
         wants_shutdown: request.want_shut_down,
-        announces_shutdown: request.announces_shutdown,
+        is_draining: request.is_draining,
     };
     node_result(controller.submit(params).await)
 }

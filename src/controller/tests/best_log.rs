@@ -436,20 +436,29 @@ fn brokers_that_shut_down_together_all_stay_eligible() {
 }
 
 #[test]
-fn brokers_that_shut_down_wait_two_seconds_for_one_that_has_announced_the_same() {
+fn brokers_that_shut_down_wait_two_seconds_for_one_that_is_draining() {
     for (seconds, summary) in
         [(1, "isr  elr 123 leader none epoch 1"), (2, "isr  elr 1 leader none epoch 1")]
     {
         let mut fixture = fixture("1");
-        let announcement =
-            BrokerHeartbeatParams { announces_shutdown: true, ..fixture.heartbeat(1) };
-        fixture.submit(announcement).unwrap();
+        let draining = BrokerHeartbeatParams { is_draining: true, ..fixture.heartbeat(1) };
+        fixture.submit(draining).unwrap();
         assert!(!fixture.ask_to_shut_down(2) && !fixture.ask_to_shut_down(3));
         fixture.advance_to(seconds);
         fixture.ask_to_shut_down(2);
         fixture.ask_to_shut_down(1);
         assert_eq!(fixture.summary(), summary);
     }
+}
+
+#[test]
+fn followers_that_shut_down_before_they_have_caught_up_wait_for_their_leader() {
+    let mut fixture = fixture("2");
+    let draining = BrokerHeartbeatParams { is_draining: true, ..fixture.heartbeat(1) };
+    fixture.submit(draining).unwrap();
+    assert!(!fixture.ask_to_shut_down(2) && !fixture.ask_to_shut_down(3));
+    fixture.submit(BrokerHeartbeatParams { wants_shutdown: true, ..draining }).unwrap();
+    assert_eq!(fixture.summary(), "isr  elr 1 leader none epoch 1");
 }
 
 #[test]

@@ -9,7 +9,7 @@ fn heartbeat(id: i32, broker_epoch: i64, metadata_offset: i64) -> BrokerHeartbea
         metadata_offset,
         wants_fence: false,
         wants_shutdown: false,
-        announces_shutdown: false,
+        is_draining: false,
     }
 }
 

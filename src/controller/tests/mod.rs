@@ -184,7 +184,7 @@ impl ControllerFixture {
             metadata_offset: self.end_offset() - 1,
             wants_fence: false,
             wants_shutdown: false,
-            announces_shutdown: false,
+            is_draining: false,
         }
     }
 

@@ -55,7 +55,7 @@ messages! {
         replica_logs: [ReplicaLog], "2+", tag 20001;
         health: [BrokerHealth], "2+", tag 20002;
         highest_schema_ids: [HighestSchemaId], "2+", tag 20003;
-        announces_shutdown: bool, "2+", tag 20004;
+        is_draining: bool, "2+", tag 20004;
     }
 
     /// Ottla's own. The highest id that a context of the schema registry has given out.

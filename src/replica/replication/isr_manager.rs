@@ -67,8 +67,9 @@ impl IsrManager {
     }
 
     /// From now on `acks=1` waits for the followers. Completes when they have what was acknowledged
-    /// before, or after a second. If they all stop too, there will be no handover.
-    pub async fn prepare_stop(&self) {
+    /// before, or after a second. If they all stop too, there will be no handover. Returns in how many
+    /// partitions they still lag.
+    pub async fn prepare_stop(&self) -> usize {
         self.disks.is_broker_stopping.store(true, Ordering::Relaxed);
         let deadline = self.clock.deadline_in(CATCH_UP_MAX);
         let partitions =
@@ -79,6 +80,7 @@ impl IsrManager {
             self.clock.sleep(STOP_POLL_INTERVAL).await;
             ends.retain(|(end, it)| it.is_responsive() && it.awaits_followers(*end));
         }
+        ends.len()
     }
 
     /// Runs until the future is dropped. `lag_max` is `replica.lag.time.max.ms`.

@@ -150,7 +150,7 @@ async fn a_broker_lists_itself_when_all_are_fenced() {
             metadata_offset: broker_epoch,
             wants_fence: true,
             wants_shutdown: false,
-            announces_shutdown: false,
+            is_draining: false,
         };
         assert!(controller.handle.submit(heartbeat).await.unwrap().unwrap().is_fenced);
     };

@@ -88,7 +88,7 @@ impl TestCluster {
             metadata_offset: broker_epoch,
             wants_fence: false,
             wants_shutdown: false,
-            announces_shutdown: false,
+            is_draining: false,
         };
         let controller = &self.nodes[&CONTROLLER].controller_apis().handle;
         assert!(!controller.submit(heartbeat).await.unwrap().unwrap().is_fenced);
