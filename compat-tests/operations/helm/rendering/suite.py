@@ -89,7 +89,8 @@ def application_can_ask_for_the_name():
 def what_cannot_change_is_as_in_0_4_0():
     def fixed(objects):
         spec = of_kind(objects, "StatefulSet")[0]["spec"]
-        return [it for it in names(objects) if it[0] != "NetworkPolicy"], [spec[key] for key in ("serviceName", "selector", "volumeClaimTemplates", "podManagementPolicy")]
+        old_names = [it for it in names(objects) if it[0] != "NetworkPolicy"]
+        return old_names, [spec[key] for key in ("serviceName", "selector", "volumeClaimTemplates", "podManagementPolicy")]
 
     old = fixed(render(ALL_OBJECTS, chart=OLD_CHART, release="prod"))
     expect(fixed(render({**ALL_OBJECTS, "commonLabels": MARK, "podLabels": MARK}, release="prod")), old)
