@@ -123,7 +123,7 @@ def dependencies_start_with_the_secrets_of_their_release(release):
 
 def drain_waits_for_the_last_spare_replica(release):
     cluster = installed(release, SHORT_LAG)
-    cluster.fill("--replica-assignment 0:2", topic="scarce")
+    cluster.fill("--replica-assignment 0:2 --config min.insync.replicas=2", topic="scarce")
     cluster.block(2)
     # Any restart interrupts this topic, so waiting would not help it.
     cluster.kcat("-P", "-t", "scarce", "-Xacks=1", stdin="more\n")
