@@ -44,6 +44,10 @@
 {{ dict "app.kubernetes.io/name" (include "ottla.name" .) "app.kubernetes.io/instance" .Release.Name | toJson }}
 {{- end }}
 
+{{- define "ottla.hookSelector" -}}
+{{ dict "app.kubernetes.io/name" (print (include "ottla.name" .) "-hook") "app.kubernetes.io/instance" .Release.Name | toJson }}
+{{- end }}
+
 {{- define "ottla.serviceAccount" -}}
 {{ .Values.serviceAccountName | default (include "ottla.fullname" .) }}
 {{- end }}

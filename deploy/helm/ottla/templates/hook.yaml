@@ -25,7 +25,7 @@
 
 {{- $early := dict "helm.sh/hook" $events "helm.sh/hook-weight" "-1" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 {{- $rights := include "ottla.metadata" (dict "root" . "name" $name "annotations" $early) }}
-{{- $fixedLabels := dict "app.kubernetes.io/name" (print (include "ottla.name" .) "-hook") "app.kubernetes.io/instance" .Release.Name -}}
+{{- $fixedLabels := include "ottla.hookSelector" . | fromJson -}}
 apiVersion: v1
 kind: ServiceAccount
 metadata: {{ $rights }}

@@ -1,14 +1,14 @@
 {{- /* With SASL, every port asks for a login. */}}
 {{- if not .Values.sasl.existingSecret }}
-{{- $nodes := include "ottla.selector" . | fromJson }}
-{{- $hook := dict "app.kubernetes.io/name" (print (include "ottla.name" .) "-hook") "app.kubernetes.io/instance" .Release.Name -}}
+{{- $nodes := include "ottla.selector" . }}
+{{- $hook := include "ottla.hookSelector" . -}}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {{ include "ottla.metadata" (dict "root" . "name" (print (include "ottla.fullname" .) "-nodes")) }}
 spec:
-  podSelector: { matchLabels: {{ toJson $nodes }} }
+  podSelector: { matchLabels: {{ $nodes }} }
   ingress:
-    - from: [{ podSelector: { matchLabels: {{ toJson $nodes }} } }, { podSelector: { matchLabels: {{ toJson $hook }} } }]
+    - from: [{ podSelector: { matchLabels: {{ $nodes }} } }, { podSelector: { matchLabels: {{ $hook }} } }]
     {{- with hasKey .Values "clients" | ternary .Values.clients (list (dict "podSelector" dict)) }}
     - from: {{ toJson . }}
       ports: [{ port: 9092 }, { port: 9664 }, { port: 8081 }]
