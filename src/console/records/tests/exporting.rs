@@ -65,5 +65,6 @@ fn only_csv_has_the_records_of_transactions_that_are_not_known_to_be_committed()
         assert!(matches!(json.takes_transactional(status), Ok(false)));
     }
     assert!(matches!(json.takes_transactional(Status::Readable), Ok(true)));
+    assert!(matches!(csv.takes_transactional(Status::HeldBack), Ok(true)));
     assert!(matches!(json.takes_transactional(Status::HeldBack), Err(Omission::HeldBack)));
 }
