@@ -28,8 +28,10 @@ use support::{PRODUCE_VERSION, batch, fetch_frame, parse_and_guard, produce_fram
 const BUDGET: &str = include_str!("instructions.budget");
 /// A count this far below its budget prints a hint to lower the budget.
 const SLACK_PERCENT: u64 = 5;
-const SHORT_RUN_REQUESTS: u64 = 1_000;
-const LONG_RUN_REQUESTS: u64 = 3_000;
+/// The requests of a short and of a long run.
+const RUN_REQUESTS: [u64; 2] = [1_000, 3_000];
+/// Storing 10 000 ACLs takes as many instructions as 100 000 checks, and varies with the hashes' random seeds.
+const RUN_RIGHTS_CHECKS: [u64; 2] = [10_000, 110_000];
 /// What these do is not counted. It depends on the layout of the heap, which the threads of the
 /// startup and the length of a path change by up to 3 % of a request.
 const ALLOCATOR_FUNCTIONS: [&str; 5] = ["malloc", "calloc", "realloc", "posix_memalign", "free"];
@@ -59,9 +61,10 @@ fn measure_all() -> Result<ExitCode, String> {
     for line in BUDGET.lines().filter(|line| !line.starts_with('#') && !line.is_empty()) {
         let (case, budget) = line.split_once(' ').ok_or("a line of the budget is `case number`")?;
         let budget: u64 = budget.trim().parse().map_err(|error| format!("{case}: {error}"))?;
-        let used = (count_instructions(case, LONG_RUN_REQUESTS)?
-            - count_instructions(case, SHORT_RUN_REQUESTS)?)
-            / (LONG_RUN_REQUESTS - SHORT_RUN_REQUESTS);
+        let [short, long] =
+            if case.starts_with("rights-") { RUN_RIGHTS_CHECKS } else { RUN_REQUESTS };
+        let used =
+            (count_instructions(case, long)? - count_instructions(case, short)?) / (long - short);
         let verdict = if used > budget {
             within_budget = false;
             "OVER THE BUDGET"

@@ -8,7 +8,7 @@ use ottla_broker::Dispatcher;
 use ottla_protocol::batch::Codec;
 
 use crate::support::{PRODUCE_VERSION, TOPIC_NAME, batch, frame, produce_frame};
-use crate::{LONG_RUN_REQUESTS, RECORD_BYTES, serve};
+use crate::{RECORD_BYTES, RUN_REQUESTS, serve};
 
 const FETCH_VERSION: i16 = 12;
 /// The frame's size, the header, the throttle time and the error code come before it.
@@ -35,7 +35,7 @@ impl Tail {
         let session_id = response.slice(SESSION_ID_POSITION..).get_i32();
         let record = batch(1, RECORD_BYTES, Codec::NONE);
         // Both runs encode all requests, so that the client's work is not in their difference.
-        let frames = Vec::from_iter((0..LONG_RUN_REQUESTS).map(|round| {
+        let frames = Vec::from_iter((0..RUN_REQUESTS[1]).map(|round| {
             (
                 self.fetch_frame(session_id, round),
                 produce_frame(PRODUCE_VERSION, partition_in(round), &record),
