@@ -268,7 +268,6 @@ fn partition_from_record(record: &records::PartitionRecord) -> PartitionRegistra
         last_known_elr: to_broker_ids(record.last_known_elr.as_deref().unwrap_or_default()),
         mirror: record.mirror.first().cloned().map(Arc::new),
         restore_point: record.restore_point.first().copied().map(Arc::new),
-        unclean_epoch: LeaderEpoch(record.unclean_epoch),
         wanted_replicas: record.wanted_replicas,
         awaits_second_replica: record.awaits_second_replica,
         successors: to_broker_ids(&record.successors),
@@ -292,9 +291,6 @@ fn apply_partition_change(
     if record.leader != LEADER_UNCHANGED {
         partition.leader = to_leader_id(record.leader);
         partition.leader_epoch = LeaderEpoch(partition.leader_epoch.0 + 1);
-        if partition.leader.is_some_and(|id| !partition.is_electable(id)) {
-            partition.unclean_epoch = partition.leader_epoch;
-        }
     }
     set(&mut partition.isr, &record.isr);
     set(&mut partition.replicas, &record.replicas);

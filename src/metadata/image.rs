@@ -128,9 +128,6 @@ pub struct PartitionRegistration {
     pub last_known_elr: Vec<BrokerId>,
     pub mirror: Option<Arc<PartitionMirror>>,
     pub restore_point: Option<Arc<RestorePoint>>,
-    /// The last epoch whose leader came from outside the ISR and the ELR, or 0. A replica may have
-    /// committed records of earlier epochs that the partition has lost.
-    pub unclean_epoch: LeaderEpoch,
     /// The partition gains replicas up to this number as brokers join. It is 0 if somebody has
     /// chosen their number.
     pub wanted_replicas: i16,

@@ -116,7 +116,6 @@ impl PartitionRegistration {
             last_known_elr: non_empty(&self.last_known_elr),
             mirror: Vec::from_iter(self.mirror.as_deref().cloned()),
             restore_point: Vec::from_iter(self.restore_point.as_deref().copied()),
-            unclean_epoch: self.unclean_epoch.0,
             wanted_replicas: self.wanted_replicas,
             awaits_second_replica: self.awaits_second_replica,
             successors: to_raw_ids(&self.successors),

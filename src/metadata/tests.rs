@@ -285,24 +285,6 @@ fn a_partition_change_bumps_the_leader_epoch_only_if_it_names_a_leader() {
 }
 
 #[test]
-fn the_last_unclean_election_is_remembered_also_in_a_snapshot() {
-    let elect = |leader: i32, elr: &[i32]| {
-        let (isr, eligible_leader_replicas) = (Some(vec![leader]), Some(elr.to_vec()));
-        let unset = change(1, 0);
-        records::PartitionChangeRecord { leader, isr, eligible_leader_replicas, ..unset }.into()
-    };
-    let unclean_epoch = |it: &Image| it.topic("t").unwrap().partition(0).unwrap().unclean_epoch.0;
-    let mut image = image_from_records(&[topic("t", 1), partition(1, 0, &[1, 2, 3])]);
-    for (election, epoch) in
-        [(elect(2, &[3]), 0), (elect(3, &[]), 0), (elect(1, &[2]), 3), (elect(2, &[]), 3)]
-    {
-        image.apply_record(&election);
-        assert_eq!(unclean_epoch(&image), epoch);
-    }
-    assert_eq!(unclean_epoch(&image_from_records(&Vec::from_iter(image.to_records()))), 3);
-}
-
-#[test]
 fn removing_a_topic_removes_its_configs() {
     let image = image_from_records(&[
         topic("t", 1),

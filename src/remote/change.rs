@@ -14,7 +14,7 @@ use crate::manifest::{
 use crate::object::{RemoteError, crc_of_key, encode};
 use crate::past::{GenerationName, Past, PointName, Points, swap_time};
 use crate::store::{Precondition, StoreError, retry};
-use ottla_base::common::{LeaderEpoch, Offset};
+use ottla_base::common::{EpochStarts, LeaderEpoch, Offset};
 use ottla_base::env::Env;
 use ottla_base::{invariant, reached};
 use ottla_protocol::batch::batches;
@@ -189,6 +189,7 @@ impl<'a> ManifestChange<'a> {
     pub async fn add_chunk(
         &mut self,
         chunk: Chunk,
+        epoch_starts: &EpochStarts,
         stable_offset: Offset,
     ) -> Result<(), RemoteError> {
         let old_end = self.manifest.end_offset;
@@ -202,7 +203,7 @@ impl<'a> ManifestChange<'a> {
         for (header, batch) in batches(&chunk.batches).flatten() {
             entry.max_timestamp = entry.max_timestamp.max(header.max_timestamp);
             if header.next_offset() > old_end {
-                self.manifest.note_batch(&header, batch);
+                self.manifest.note_batch(&header, batch, epoch_starts);
             } else {
                 repeated_bytes += batch.len() as u64;
             }
@@ -379,7 +380,8 @@ impl<'a> ManifestChange<'a> {
             return Ok(());
         }
         let base_offset = self.manifest.end_offset;
-        self.add_chunk(Chunk { base_offset, batches, aborted_txns: Vec::new() }, Offset::MAX).await
+        let chunk = Chunk { base_offset, batches, aborted_txns: Vec::new() };
+        self.add_chunk(chunk, &EpochStarts::UNKNOWN, Offset::MAX).await
     }
 
     /// Swaps the manifest if anything has changed. Returns how many objects that has deleted.

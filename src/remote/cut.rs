@@ -15,7 +15,7 @@ use crate::moment::end_at;
 use crate::object::RemoteError;
 use crate::owner::{Bucket, TOPICS_FOLDER};
 use crate::past::Mark;
-use ottla_base::common::{IntoBTree, Offset};
+use ottla_base::common::{EpochStarts, IntoBTree, Offset};
 use ottla_base::reached;
 use ottla_protocol::batch::{BatchHeader, batches, parse_txn_marker};
 
@@ -168,7 +168,7 @@ impl ManifestChange<'_> {
         let base_offset = self.manifest().end_offset;
         let aborted_txns = find_aborts(&self.manifest().open_txns, &batches);
         // Nothing is known of the transactions that stay open.
-        self.add_chunk(Chunk { base_offset, batches, aborted_txns }, 0).await
+        self.add_chunk(Chunk { base_offset, batches, aborted_txns }, &EpochStarts::UNKNOWN, 0).await
     }
 
     async fn set_tail_aside(&self, from: Offset) -> Result<Tail, RemoteError> {

@@ -5,7 +5,9 @@ use prost::Message;
 
 use crate::object::RemoteError;
 use crate::past::{Mark, Past, Points};
-use ottla_base::common::{IntoBTree, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TxnEnd};
+use ottla_base::common::{
+    EpochStarts, IntoBTree, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TxnEnd,
+};
 use ottla_config::TopicConfig;
 use ottla_protocol::batch::{BatchBuilder, BatchHeader, parse_txn_marker};
 
@@ -68,6 +70,9 @@ pub struct Manifest {
     /// The bucket has all that its leader could upload at this time. It is 0 if that is unknown.
     #[prost(int64, tag = "17")]
     pub caught_up_ms: i64,
+    /// See [`Self::epochs_exact_from`]. Formats before 17 lack this.
+    #[prost(int64, optional, tag = "18")]
+    pub(crate) exact_from: Option<Offset>,
 }
 
 /// The policy that was in force for the log. A negative limit is none.
@@ -339,6 +344,17 @@ impl Manifest {
         self.epochs.iter().map(|it| (LeaderEpoch(it.epoch), it.offset))
     }
 
+    /// From this offset on, each offset has its true leader epoch. Below it, an offset in a gap may
+    /// belong to a later one.
+    pub fn epochs_exact_from(&self) -> Offset {
+        self.exact_from.unwrap_or(Offset::MAX).min(self.end_offset)
+    }
+
+    /// What a log that downloads the records is told.
+    pub fn epoch_starts(&self) -> EpochStarts {
+        EpochStarts::new(&Vec::from_iter(self.epochs()), self.epochs_exact_from())
+    }
+
     pub fn epoch_for_offset(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.epochs().rfind(|(_, start)| *start <= offset).map(|(epoch, _)| epoch)
     }
@@ -373,12 +389,29 @@ impl Manifest {
         abort_markers(&self.open_txns, self.end_offset, epoch, now_ms)
     }
 
-    /// Moves the end past one more batch.
-    pub(crate) fn note_batch(&mut self, header: &BatchHeader, batch: Bytes) {
-        let (epoch, offset) = (header.leader_epoch.0, header.base_offset);
-        if epoch > self.epochs.last().map_or(-1, |it| it.epoch) {
-            self.epochs.push(EpochStart { epoch, offset });
+    /// Notes the epochs that begin with the batch of `header`, or in the gap before it.
+    fn note_epochs(&mut self, header: &BatchHeader, source: &EpochStarts) {
+        self.exact_from = Some(self.epochs_exact_from());
+        let (epoch, gap) = (header.leader_epoch, self.end_offset..header.base_offset);
+        let previous = self.epochs.last().map(|it| LeaderEpoch(it.epoch));
+        if epoch <= previous.unwrap_or(LeaderEpoch::NONE) {
+            return;
         }
+        if let Some(starts) = source.across(gap.clone(), previous, epoch) {
+            let new = starts.entries().iter().filter(|it| Some(it.0) > previous);
+            self.epochs.extend(new.map(|it| EpochStart { epoch: it.0.0, offset: it.1 }));
+            return;
+        }
+        if !gap.is_empty() {
+            self.exact_from = Some(gap.end);
+        }
+        self.epochs.push(EpochStart { epoch: epoch.0, offset: gap.end });
+    }
+
+    /// Moves the end past one more batch.
+    pub(crate) fn note_batch(&mut self, header: &BatchHeader, batch: Bytes, source: &EpochStarts) {
+        self.note_epochs(header, source);
+        let offset = header.base_offset;
         self.end_offset = header.next_offset();
         let producer_id = header.producer_id.0;
         match self.open_txns.binary_search_by_key(&producer_id, |it| it.producer_id) {

@@ -1,5 +1,6 @@
 //! Every earlier state of a partition reads as it did, and nothing else is kept.
 
+use ottla_base::common::EpochStarts;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,7 +82,7 @@ impl History {
         all.drain(..all.len().min(usize::from(self.random.below(10) == 0)));
         all.push(new.batches);
         let chunk = Chunk { base_offset, batches: all.concat().into(), aborted_txns: Vec::new() };
-        change.add_chunk(chunk, 0).await.unwrap();
+        change.add_chunk(chunk, &EpochStarts::UNKNOWN, 0).await.unwrap();
     }
 
     async fn restore(&mut self) {
@@ -265,7 +266,7 @@ async fn the_chunks_of_a_lost_manifest_stay_with_their_generation() {
 async fn a_generation_has_neither_later_records_nor_depends_on_another() {
     let it = TestBucket::with_chunks(0).await;
     let mut change = it.take_over(2).await;
-    change.add_chunk(chunk(0), 0).await.unwrap();
+    change.add_chunk(chunk(0), &EpochStarts::UNKNOWN, 0).await.unwrap();
     change.commit().await.unwrap();
     // The restore to generation 3 has not reached this partition.
     let mut change = it.take_over(4).await;
@@ -280,7 +281,7 @@ async fn a_generation_has_neither_later_records_nor_depends_on_another() {
 async fn the_generations_of_a_deleted_topic_outlast_later_restores() {
     let it = TestBucket::with_chunks(0).await;
     let mut change = it.take_over(2).await;
-    change.add_chunk(chunk(0), 0).await.unwrap();
+    change.add_chunk(chunk(0), &EpochStarts::UNKNOWN, 0).await.unwrap();
     change.commit().await.unwrap();
     it.take_over(3).await;
     it.folder.purge(Keeping::All(None)).await.unwrap();

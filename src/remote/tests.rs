@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::manifest::ObjectKind;
 use crate::*;
-use ottla_base::common::{Offset, ProducerEpoch, ProducerId, TopicId, TxnEnd};
+use ottla_base::common::{EpochStarts, Offset, ProducerEpoch, ProducerId, TopicId, TxnEnd};
 use ottla_base::env::{Clock, Env, Files, Net, Random, Tasks};
 use ottla_protocol::batch::{BatchBuilder, BatchProducer};
 use ottla_protocol::records::metadata::{MetadataRecord, TopicRecord, UserScramCredentialRecord};
@@ -52,7 +52,7 @@ impl TestBucket {
 
     pub async fn upload(&self, chunk: Chunk) -> ManifestChange<'_> {
         let mut change = self.begin(0).await.unwrap();
-        change.add_chunk(chunk, Offset::MAX).await.unwrap();
+        change.add_chunk(chunk, &EpochStarts::UNKNOWN, Offset::MAX).await.unwrap();
         change
     }
 
@@ -180,7 +180,7 @@ async fn a_late_abort_reaches_all_its_chunks_and_replaces_a_marker_that_was_cut(
     for _ in 0..2 {
         change.abort_open_txns(|_| true).await.unwrap();
     }
-    change.add_chunk(chunk(7), Offset::MAX).await.unwrap();
+    change.add_chunk(chunk(7), &EpochStarts::UNKNOWN, Offset::MAX).await.unwrap();
     change.commit().await.unwrap();
     for offset in 0..=6 {
         assert_eq!(it.markers_in_chunk(offset).await, [6]);
@@ -205,8 +205,11 @@ async fn the_aborts_of_uploaded_open_transactions_reach_their_chunks_and_leave_t
     let it = TestBucket::with_chunks(0).await;
     let mut change = it.begin(0).await.unwrap();
     for offset in (0..20).step_by(2) {
-        change.add_chunk(chunk(offset), offset).await.unwrap();
-        change.add_chunk(marker(offset + 1, offset % 4 == 0), offset + 2).await.unwrap();
+        change.add_chunk(chunk(offset), &EpochStarts::UNKNOWN, offset).await.unwrap();
+        change
+            .add_chunk(marker(offset + 1, offset % 4 == 0), &EpochStarts::UNKNOWN, offset + 2)
+            .await
+            .unwrap();
     }
     change.raise_start(1).await.unwrap();
     change.commit().await.unwrap();

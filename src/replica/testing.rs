@@ -261,16 +261,10 @@ impl TestNode {
 
     /// Where the follower `id` is told to cut a log that ends with epoch 0.
     #[cfg(test)]
-    pub(crate) async fn cut_for_follower(
-        &self,
-        id: i32,
-        end_offset: Offset,
-        high_watermark: Offset,
-    ) -> Option<Offset> {
+    pub(crate) async fn cut_for_follower(&self, id: i32, end_offset: Offset) -> Option<Offset> {
         let mut params = self.fetch_params(&[(0, end_offset, 1 << 20)]);
         params.reader = self.follower_reader(id);
         params.partitions[0].last_fetched_epoch = Some(ottla_base::common::LeaderEpoch(0));
-        params.partitions[0].high_watermark = high_watermark;
         let read = self.replicas.reader.fetch(params).await.partitions.remove(0).result.unwrap();
         let (epoch, offset) = read.diverging_epoch?;
         assert_eq!(epoch.0, 0, "the diverging epoch");

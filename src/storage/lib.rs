@@ -72,6 +72,7 @@ pub use repair::rewrite::{OfferOutcome, RepairStep, SegmentRepair};
 #[cfg(any(test, feature = "testing"))]
 pub use startup::foreign_records::legacy_message;
 pub use startup::load_dir::{LoadLogsParams, LoadedLog};
+pub use writing::copy::SourceGaps;
 pub use writing::cut::{Cut, CutCause, CutOutcome};
 pub use writing::flush::{FlushPlan, run_flush_plans};
 pub use writing::local_base::LocalBase;

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use super::{
     CheckpointRow, LoadLogsParams, Log, LogConfig, LogDir, LogDirOptions, LogDirOwner, StorageError,
 };
+use crate::formats::segment_list::ListedSegment;
 use crate::startup::load_dir::LoadLogsResult;
 use ottla_base::common::{
     BrokerId, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition, TxnEnd,
@@ -94,6 +95,15 @@ impl TestDisk {
         self.files.write_atomic(&self.path.join(name), content.as_bytes()).unwrap();
     }
 
+    /// As if an earlier release had had the usual log.
+    pub fn remove_segment_list(&self) {
+        let dir = self.path.join("orders-0");
+        let entries = self.files.list(&dir).unwrap();
+        for entry in entries.iter().filter(|it| ListedSegment::parse(&it.name).is_some()) {
+            self.files.remove_file(&dir.join(&entry.name)).unwrap();
+        }
+    }
+
     /// Outlasts the six tries of `Files::sync_dir`.
     pub fn run_out_of_descriptors(&self, opens_to_skip: u64) {
         (0..6).for_each(|_| self.sim.inject_fault(FileOp::Open, opens_to_skip, EMFILE));
@@ -101,9 +111,7 @@ impl TestDisk {
 
     /// Shuts down cleanly with broker epoch 7.
     pub fn shut_down(&self, dir: LogDir, mut log: Log) {
-        let plan = log.close().unwrap();
-        let plans = [plan];
-        log.complete_flush(&plans[0]);
+        let plans = [log.close().unwrap()];
         dir.close_cleanly(&plans, &[row(&log)], 7).unwrap();
     }
 }

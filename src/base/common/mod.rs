@@ -23,6 +23,7 @@
 mod address;
 mod backoff;
 mod encoding;
+mod epoch_starts;
 mod failure;
 mod handover;
 mod ids;
@@ -43,6 +44,7 @@ mod verification_guard;
 pub use address::{HostAndPort, format_address, is_loopback_host};
 pub use backoff::{RetryBackoff, doubled_delay};
 pub use encoding::{EncodingError, TextDecoder, decode_properties, decode_text};
+pub use epoch_starts::EpochStarts;
 pub use failure::Failure;
 pub use handover::handover;
 pub use ids::{

@@ -26,7 +26,7 @@ use ottla_replica::{
     FetchParams, FetchPartition, FetchReader, FetchResult, FetchSessionParams, FetchedPartition,
     FollowerFetch, FollowerWindow, IsolationLevel, LAST_RESPONSE, LogReadInfo, ParkingLimits,
     ParkingTerms, Receipt, Reliance, ReplicaClientError, ReplicaError, SessionTicket, TopicRef,
-    Turn, encode_reliance,
+    Turn, encode_epoch_starts, encode_reliance,
 };
 
 /// The least that a partition with records adds to a response besides them, in any version.
@@ -486,7 +486,8 @@ fn partition_data(
         log_start_offset: read.log_start_offset,
         diverging_epoch: diverging.unwrap_or_default(),
         purged_below: compaction.purged_below,
-        relied_on: encode_reliance(compaction.reliance),
+        relied_on: encode_reliance(compaction.gaps.reliance),
+        epoch_starts: encode_epoch_starts(&compaction.gaps.epoch_starts),
         aborted_transactions: aborted,
         preferred_read_replica: read.preferred_replica.map_or(-1, |id| id.0),
         records: Some(records),

@@ -34,7 +34,7 @@ use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_protocol::wire::ResponseRecords;
 use ottla_replica::{
     FetchPosition, FollowerStep, LAST_RESPONSE, LeaderRecords, Partition, PendingTruncation,
-    Reliance, Truncation, encode_reliance,
+    Reliance, SourceGaps, Truncation, decode_epoch_starts, encode_reliance,
 };
 
 /// Later releases must keep serving this version, or a rolling upgrade would stop replication.
@@ -305,11 +305,6 @@ impl Fetcher {
         // serve only what it knows to be committed.
         let wants_high_watermark = config.replication.is_rack_aware()
             || ottla_metadata::is_internal_topic(&partition.topic);
-        // The leader needs it to judge an earlier leader's records, if compaction has overtaken them.
-        let has_doubtful_records = high_watermark < position.end_offset
-            && position.last_epoch < Some(position.leader_epoch)
-            && !partition.is_closed();
-        let names_high_watermark = wants_high_watermark || has_doubtful_records;
         let request = FetchPartition {
             partition: partition.index,
             current_leader_epoch: position.leader_epoch.0,
@@ -318,7 +313,7 @@ impl Fetcher {
             relied_on: encode_reliance(awaited),
             log_start_offset: start_offset,
             partition_max_bytes: config.replication.replica_fetch_max_bytes,
-            high_watermark: if names_high_watermark { high_watermark } else { Offset::MAX },
+            high_watermark: if wants_high_watermark { high_watermark } else { Offset::MAX },
             ..FetchPartition::default()
         };
         self.session.set(key, request);
@@ -449,8 +444,7 @@ impl Fetcher {
             return false;
         }
         let (high_watermark, start_offset) = (data.high_watermark, data.log_start_offset);
-        let reliance = reliance_of(data);
-        let records = LeaderRecords { batches, high_watermark, start_offset, reliance };
+        let records = LeaderRecords { batches, high_watermark, start_offset, gaps: gaps_of(data) };
         if followed.start_offset < start_offset {
             self.raised_starts.push(partition.clone());
         }
@@ -511,10 +505,12 @@ fn is_plain_sequel(position: FetchPosition, data: &PartitionData, batches: &Byte
     }
 }
 
-/// The leader leaves the field out if its compaction has relied on nothing beyond the fetch offset.
-fn reliance_of(data: &PartitionData) -> Reliance {
+/// The leader leaves out what concerns no offset from the fetch offset on.
+fn gaps_of(data: &PartitionData) -> SourceGaps {
     let EpochEndOffset { epoch, end_offset } = data.relied_on;
-    Reliance { until: end_offset.max(0), epoch: (epoch >= 0).then_some(LeaderEpoch(epoch)) }
+    let epoch = (epoch >= 0).then_some(LeaderEpoch(epoch));
+    let reliance = Reliance { until: end_offset.max(0), epoch };
+    SourceGaps { reliance, epoch_starts: decode_epoch_starts(&data.epoch_starts) }
 }
 
 /// Whether the error only says that one of the two brokers has not applied a change yet.

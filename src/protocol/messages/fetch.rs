@@ -75,7 +75,8 @@ messages! {
 
     /// `purged_below` and `relied_on` are Ottla's own fields, sent to followers only. Compaction has
     /// removed tombstones or markers below the first from the leader's log, and other records in
-    /// favour of some below the second.
+    /// favour of some below the second. So is `epoch_starts`, which has the leader epoch of each offset
+    /// from its first entry on, for the gaps among the records.
     struct PartitionData {
         partition_index: int32, "0+";
         error_code: int16, "0+";
@@ -87,6 +88,7 @@ messages! {
         snapshot_id: SnapshotId, "12+", tag 2;
         purged_below: int64, "17+", tag 20010;
         relied_on: EpochEndOffset, "17+", tag 20011;
+        epoch_starts: [EpochStart], "17+", tag 20012;
         aborted_transactions: [AbortedTransaction], "4+", null "4+";
         preferred_read_replica: int32, "11+" = -1;
         records: stored, "0+", null "0+" = None;
@@ -95,6 +97,11 @@ messages! {
     struct EpochEndOffset {
         epoch: int32, "12+" = -1;
         end_offset: int64, "12+" = -1;
+    }
+
+    struct EpochStart {
+        epoch: int32, "17+";
+        start_offset: int64, "17+";
     }
 
     struct LeaderIdAndEpoch {

@@ -191,7 +191,7 @@ messages! {
     }
 
     /// A partition was created, or is restated. The fields from `mirror` on are Ottla's own. That
-    /// and `restore_point` have one entry at most.
+    /// and `restore_point` have one entry at most. Formats 14 to 16 have another field with tag 20002.
     struct PartitionRecord "0-2" flexible "0+" {
         partition_id: int32, "0+" = -1;
         topic_id: uuid, "0+";
@@ -208,7 +208,6 @@ messages! {
         last_known_elr: [int32], "2+", null "2+", tag 2 = None;
         mirror: [PartitionMirror], "0+", tag 20000;
         restore_point: [RestorePoint], "0+", tag 20001;
-        unclean_epoch: int32, "0+", tag 20002;
         wanted_replicas: int16, "0+", tag 20003;
         awaits_second_replica: bool, "0+", tag 20004;
         successors: [int32], "0+", tag 20005;

@@ -4,8 +4,8 @@ use super::*;
 use crate::fetch::FetchParams;
 use crate::partition::FutureLogRead;
 use crate::testing::*;
-use crate::{FollowerStep, LeaderRecords, PendingTruncation, Reliance, Truncation};
-use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TxnEnd};
+use crate::{FollowerStep, LeaderRecords, PendingTruncation, Reliance, SourceGaps, Truncation};
+use ottla_base::common::{EpochStarts, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TxnEnd};
 use ottla_base::env::Files;
 use ottla_protocol::batch::{BatchBuilder, BatchProducer, batches, records};
 use ottla_protocol::records::metadata::{MetadataRecord, PartitionMirror};
@@ -51,7 +51,7 @@ fn replicate_with_high_watermark(
     let builder = batch_at(position.end_offset).leader_epoch(LeaderEpoch(0));
     let batches = &builder.build();
     let reliance = Reliance { until: LEADER_RELIES_UNTIL, epoch: Some(LeaderEpoch(0)) };
-    let records = LeaderRecords { batches, high_watermark, start_offset: 0, reliance };
+    let records = LeaderRecords { batches, high_watermark, start_offset: 0, gaps: reliance.into() };
     assert!(node.replicas.follower.append(&partition, &mut { position }, &records));
 }
 
@@ -217,10 +217,11 @@ async fn a_removed_segment_does_not_pass_for_a_gap_of_the_leaders_compaction() {
     let FollowerStep::Fetch { position, .. } = follower.next_step(&partition) else { panic!() };
     let batches = &record(5, "d", Some("v")).leader_epoch(LeaderEpoch(0)).build();
     let reliance = Reliance::assumed(LEADER_RELIES_UNTIL);
-    let records = LeaderRecords { batches, high_watermark: 7, start_offset: 0, reliance };
+    let records =
+        LeaderRecords { batches, high_watermark: 7, start_offset: 0, gaps: reliance.into() };
     let mut flipped = batches.to_vec();
     *flipped.last_mut().unwrap() ^= 1;
-    let flipped = LeaderRecords { batches: &flipped.into(), ..records };
+    let flipped = LeaderRecords { batches: &flipped.into(), gaps: reliance.into(), ..records };
     assert!(!follower.append(&partition, &mut { position }, &flipped));
     assert!(matches!(follower.next_step(&partition), FollowerStep::Fetch { .. }));
     assert!(!follower.append(&partition, &mut { position }, &records));
@@ -442,8 +443,8 @@ async fn the_follower_of_a_mirror_that_is_opened_early_awaits_nothing_more_of_th
     assert_eq!(node.partition(0).with_log(|log| log.reliance().until).unwrap(), 2);
 }
 
-/// A replica that has copied a gap. Epoch 1 began somewhere in 1..=5, which it will never know.
-fn start_with_copied_gap(policy: &str) -> TestNode {
+/// A replica with a batch of epoch 0 at offset 0, and one of epoch 1 at 5. It was told the `epoch_starts`.
+fn start_with_copied_gap(policy: &str, epoch_starts: EpochStarts) -> TestNode {
     let mut node = start_empty(2, &[1, 2]);
     node.apply([config_record("t", "cleanup.policy", Some(policy))]);
     replicate(&node, "a", Some("v"));
@@ -453,35 +454,32 @@ fn start_with_copied_gap(policy: &str) -> TestNode {
     };
     let batches = &record(5, "k", Some("v")).leader_epoch(LeaderEpoch(1)).build();
     let reliance = Reliance { until: 6, epoch: Some(LeaderEpoch(1)) };
-    let records = LeaderRecords { batches, high_watermark: 6, start_offset: 0, reliance };
+    let gaps = SourceGaps { reliance, epoch_starts };
+    let records = LeaderRecords { batches, high_watermark: 6, start_offset: 0, gaps };
     assert!(node.replicas.follower.append(&partition, &mut { position }, &records));
     node
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_follower_gives_up_its_uncommitted_records_in_the_gap_before_an_epoch() {
+async fn a_follower_gives_up_just_the_records_after_an_epoch_that_began_in_a_gap() {
     for policy in ["compact", "delete"] {
-        let mut node = start_with_copied_gap(policy);
+        let told = EpochStarts::new(&[(LeaderEpoch(0), 0), (LeaderEpoch(1), 3)], 1);
+        let mut node = start_with_copied_gap(policy, told);
         node.apply([partition_change(1, 0, 1, Some(&[1]))]);
-        for (end_offset, high_watermark, cut) in
-            [(3, 0, Some(1)), (5, 2, Some(2)), (3, 3, None), (1, 0, None)]
-        {
-            let asked = node.cut_for_follower(3, end_offset, high_watermark).await;
-            assert_eq!(asked, cut, "at {end_offset}");
+        for (end_offset, cut) in [(1, None), (3, None), (4, Some(3)), (6, Some(3))] {
+            assert_eq!(node.cut_for_follower(3, end_offset).await, cut, "at {end_offset}");
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_an_unclean_election_a_follower_gives_up_its_committed_records_in_that_gap() {
-    let mut node = start_with_copied_gap("compact");
-    node.apply([partition_change(1, 0, 2, Some(&[2])), partition_change(1, 0, 1, Some(&[1]))]);
-    // Only a follower with doubts names its high watermark.
-    for (end_offset, high_watermark, cut) in
-        [(3, 3, Some(1)), (5, Offset::MAX, Some(1)), (1, 1, None)]
-    {
-        let asked = node.cut_for_follower(3, end_offset, high_watermark).await;
-        assert_eq!(asked, cut, "at {end_offset}");
+async fn a_follower_gives_up_all_its_records_in_a_gap_if_nobody_knows_where_the_epoch_began() {
+    for policy in ["compact", "delete"] {
+        let mut node = start_with_copied_gap(policy, EpochStarts::UNKNOWN);
+        node.apply([partition_change(1, 0, 1, Some(&[1]))]);
+        for (end_offset, cut) in [(1, None), (3, Some(1)), (6, Some(1))] {
+            assert_eq!(node.cut_for_follower(3, end_offset).await, cut, "at {end_offset}");
+        }
     }
 }
 

@@ -253,7 +253,8 @@ mod tests {
             panic!("no fetch")
         };
         let (batches, reliance) = (&batch(&["v"]), Reliance::NONE);
-        let records = LeaderRecords { batches, high_watermark: 0, start_offset: 0, reliance };
+        let records =
+            LeaderRecords { batches, high_watermark: 0, start_offset: 0, gaps: reliance.into() };
         disk.set_free_bytes(5 << 18);
         assert!(partition.append_replicated(position, &records, 0).is_err_and(|it| it.is_full()));
         assert_eq!(node.append(batch(&["v"])).await, 0);

@@ -56,9 +56,6 @@ impl<'a> CleanShutdown<'a> {
         let Ok(closed) = &mut self.closed[dir_index] else { return };
         match log.close() {
             Ok(plan) => {
-                // Completing the flush early is safe: the checkpoints are only written after all
-                // flushes have succeeded.
-                log.complete_flush(&plan);
                 closed.flushes.push(plan);
                 closed.checkpoints.push(log.checkpoint_row(name, high_watermark));
             }

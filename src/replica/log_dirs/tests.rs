@@ -263,8 +263,9 @@ async fn a_copy_that_is_longer_than_a_replicated_log_is_not_continued_after_a_re
         let records = || [topic_record(), partition_record(1, 0, 2, &[1, 2])];
         let mut node = two_dirs();
         node.apply(records());
-        node.partition(0)
-            .with_log_mut(|log| log.append_copied(&batch(&["a"]), Reliance::NONE, NOW_MS).unwrap());
+        node.partition(0).with_log_mut(|log| {
+            log.append_copied(&batch(&["a"]), &Reliance::NONE.into(), NOW_MS).unwrap()
+        });
         node.replicas.lifecycle.move_replica(&name(0), "/b").unwrap();
         assert_eq!(node.replicas.mover.advance_move(&node.partition(0)), MoveProgress::Copying);
         if is_cut {
@@ -286,7 +287,7 @@ async fn a_compacted_copy_with_a_hole_from_a_power_loss_is_not_continued() {
     for offset in [0_i64, 2, 3, 4] {
         let moved = [&offset.to_be_bytes(), &batch(&["a"])[8..]].concat().into();
         node.partition(0)
-            .with_log_mut(|log| log.append_copied(&moved, Reliance::NONE, NOW_MS).unwrap());
+            .with_log_mut(|log| log.append_copied(&moved, &Reliance::NONE.into(), NOW_MS).unwrap());
     }
     node.replicas.lifecycle.move_replica(&name(0), "/b").unwrap();
     for _ in 0..4 {
@@ -309,8 +310,9 @@ async fn a_compacted_copy_with_a_hole_from_a_power_loss_is_not_continued() {
 fn moving_follower() -> TestNode {
     let mut node = two_dirs();
     node.apply([topic_record(), partition_record(1, 0, 2, &[1, 2])]);
-    node.partition(0)
-        .with_log_mut(|log| log.append_copied(&batch(&["a"]), Reliance::NONE, NOW_MS).unwrap());
+    node.partition(0).with_log_mut(|log| {
+        log.append_copied(&batch(&["a"]), &Reliance::NONE.into(), NOW_MS).unwrap()
+    });
     node.replicas.lifecycle.move_replica(&name(0), "/b").unwrap();
     assert_eq!(node.replicas.mover.advance_move(&node.partition(0)), MoveProgress::Copying);
     node
@@ -352,7 +354,7 @@ async fn a_replica_stays_damaged_across_restarts_until_it_is_repaired() {
     };
     let mut node = start(Files::Sim(Default::default()));
     node.partition(0).with_log_mut(|log| {
-        log.append_copied(&batch(&["a", "b"]), Reliance::NONE, NOW_MS).unwrap()
+        log.append_copied(&batch(&["a", "b"]), &Reliance::NONE.into(), NOW_MS).unwrap()
     });
     for _ in 0..2 {
         node.replicas.lifecycle.close(7).unwrap();

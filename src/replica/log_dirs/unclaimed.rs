@@ -170,7 +170,7 @@ impl UnclaimedLogs {
         }
         let (mut current, future) = claim.select_logs(candidates, may_be_offline);
         if let Some(current) = &mut current {
-            current.damaged_from = claim.settle_lost_segments(current);
+            current.damaged_from = claim.settle_lost_start(current);
         }
 
         let configure = |mut log: Box<Log>| {
@@ -361,23 +361,15 @@ impl LogClaim<'_> {
         current.damaged_from.or(is_outdated.then(|| log.end_offset()))
     }
 
-    /// Returns the known damage, with the losses that are worth a search only if something can make them good.
-    fn settle_lost_segments(&self, current: &mut UnclaimedLog) -> Option<Offset> {
+    /// Returns the known damage, with the loss of first segments if something can make that good.
+    fn settle_lost_start(&self, current: &mut UnclaimedLog) -> Option<Offset> {
         let log = &mut current.log;
         let mut offsets = vec![current.damaged_from];
         // The copy has what a sole replica gives up here, and must not delete that too.
         if self.policy.refill == Refill::Download {
-            offsets.extend([log.lost_start(), log.doubtful_from()]);
+            offsets.push(log.lost_start());
         }
         offsets.push(log.settle_lost_start(self.is_replicated(), self.log_dirs.now_ms()));
-        if matches!(self.policy.refill, Refill::Replicas | Refill::Download)
-            || self.policy.writer == Writer::Source
-        {
-            match log.find_cut_segment() {
-                Ok(offset) => offsets.push(offset.map(|it| it.max(log.start_offset()))),
-                Err(error) => self.log_dirs.handle_dir_error(current.dir_index, &error),
-            }
-        }
         offsets.into_iter().flatten().min()
     }
 
@@ -400,10 +392,6 @@ impl LogClaim<'_> {
                 self.has_several_brokers && log.follows_crash() && log.source_cut_ms().is_none();
             return (relies_on_bucket && may_have_followed).then(|| log.end_offset());
         };
-        // Only the epochs tell where lost first segments began. Those of a compacted copy begin at its
-        // first batch, which must not pass for a deletion.
-        let is_start_guessed = from < log.start_offset() && !self.policy.may_delete && !has_source;
-        let from = if is_start_guessed { 0 } else { from };
         tracing::warn!(partition = %self.name, from, "a sole replica may have lost records");
         (is_refilled || has_source).then_some(from)
     }

@@ -105,7 +105,7 @@ fn plan_divergence(log: &Log, offset: Offset, standing: Standing) -> Result<CutP
     let is_kept = is_committed || log.damaged_from().is_some();
     let cause = if is_kept { CutCause::Committed } else { CutCause::Unconfirmed };
     if !loses_keys(log, offset, sequel) {
-        let cut = cut_end(log, kept_end(log, offset)?, cause);
+        let cut = cut_end(log, log.end_after_cut(offset)?, cause);
         // A mirror's follower stays in the ISR through a cut, and must not lead without what lies below
         // `offset`, or with offsets that it has deleted.
         let is_short = |end: &Offset| *end < offset || log.has_deleted(*end);
@@ -119,19 +119,6 @@ fn plan_divergence(log: &Log, offset: Offset, standing: Standing) -> Result<CutP
         return Ok(CutPlan { cut, damaged_from: log.damaged_from() });
     }
     Ok(CutPlan { cut: cut_end(log, offset, cause), damaged_from: Some(log.segment_base_for(0)) })
-}
-
-/// A gap before lost records is lost with them, because the source may have records there.
-pub(super) fn kept_end(log: &Log, offset: Offset) -> Result<Offset, DiskError> {
-    let local_start = log.local_start_offset();
-    if offset <= local_start || offset >= log.end_offset() {
-        return Ok(offset);
-    }
-    match log.batches_end_below(offset) {
-        // The read that comes to those batches has them repaired.
-        Err(error) if error.is_corruption() => Ok(offset),
-        result => Ok(result?.max(local_start)),
-    }
 }
 
 fn loses_keys(log: &Log, offset: Offset, sequel: Sequel) -> bool {
@@ -191,7 +178,11 @@ impl Partition {
                     return Ok(None);
                 }
             };
-            Ok(Some(if loses_keys(log, offset, Sequel::NONE) { 0 } else { kept_end(log, offset)? }))
+            Ok(Some(if loses_keys(log, offset, Sequel::NONE) {
+                0
+            } else {
+                log.end_after_cut(offset)?
+            }))
         })
     }
 

@@ -1,6 +1,5 @@
 //! Whether a reader's log is a beginning of this one, and if not, where it has to be cut (KIP-320).
 
-use super::cut::kept_end;
 use super::read::PartitionReadParams;
 use super::state::PartitionState;
 use crate::error::{ReplicaClientError, ReplicaError};
@@ -8,55 +7,15 @@ use ottla_base::common::{BrokerId, LeaderEpoch, Offset};
 use ottla_base::reached;
 use ottla_storage::{Log, LogCopy};
 
-/// Which records a follower gives up if they lie in the gap before an epoch, which may have begun anywhere
-/// in that gap unless [`Log::is_epoch_start_exact`].
-#[derive(Clone, Copy)]
-pub(super) struct GapDoubts {
-    /// Even the committed records of earlier epochs may have been lost since.
-    losses_end: LeaderEpoch,
-    /// The records of other epochs are beyond doubt up to here.
-    certain_end: Offset,
-}
-
-impl GapDoubts {
-    pub const NONE: Self = Self { losses_end: LeaderEpoch::NONE, certain_end: Offset::MAX };
-
-    #[inline]
-    pub fn of_follower(
-        state: &PartitionState,
-        id: BrokerId,
-        params: &PartitionReadParams<'_>,
-    ) -> Self {
-        let role = state.role();
-        if params.last_fetched_epoch == Some(role.leader_epoch) {
-            return Self::NONE;
-        }
-        // A mirror's source may have cut the records of any follower.
-        let copied_epochs_end = role.copied_epochs_end();
-        if has_committed_records(state, id) {
-            return Self { losses_end: copied_epochs_end, certain_end: Offset::MAX };
-        }
-        let losses_end = copied_epochs_end.max(role.partition.unclean_epoch);
-        Self { losses_end, certain_end: params.high_watermark }
-    }
-
-    /// Up to where the follower keeps its records of `epoch`, which ends at `epoch_end` in `log`.
-    #[cold]
-    fn certain_epoch_end(
-        self,
-        log: &Log,
-        epoch: LeaderEpoch,
-        epoch_end: Offset,
-        fetch_offset: Offset,
-    ) -> Result<Offset, ReplicaError> {
-        let certain_end = if epoch < self.losses_end { 0 } else { self.certain_end };
-        if fetch_offset <= certain_end || log.is_epoch_start_exact(epoch_end) {
-            return Ok(epoch_end);
-        }
-        // A segment ends with a batch when it rolls, so no copied gap reaches into the evicted ones.
-        let gap_start =
-            kept_end(log, epoch_end).map_err(|it| ReplicaError::from_read_error(&it))?;
-        Ok(gap_start.max(certain_end).min(epoch_end))
+/// Below which offset an epoch of the leader may end too late for this follower. That is where its
+/// epochs are not exact, unless the follower has all committed records and so has passed every gap. But
+/// a mirror's source may have cut the records of any follower.
+#[inline]
+pub(super) fn inexact_end_for(state: &PartitionState, follower: BrokerId) -> Offset {
+    match state.log().map_or(0, Log::epochs_exact_from) {
+        0 => 0,
+        _ if has_committed_records(state, follower) && state.role().partition.mirror.is_none() => 0,
+        offset => offset,
     }
 }
 
@@ -85,11 +44,15 @@ pub(super) fn is_unproven(
 }
 
 /// Returns the diverging epoch and its end offset if the reader's log differs from `log`.
+///
+/// An epoch that ends at or below `inexact_end` is taken to end with its last batch. Say that `log` has
+/// epoch 1 at offset 2, and then epoch 2 at offset 9. A reader whose epoch 1 goes on to 6 is cut at 3. If
+/// it loses committed records by that, they are among those that compaction has removed from `log`.
 #[inline]
 pub(super) fn check_position(
     log: &Log,
     params: &PartitionReadParams<'_>,
-    doubts: GapDoubts,
+    inexact_end: Offset,
 ) -> Result<Option<(LeaderEpoch, Offset)>, ReplicaError> {
     let (offset, start, end) = (params.fetch_offset, log.start_offset(), log.end_offset());
     let out_of_range = || ReplicaClientError::OffsetOutOfRange { offset, start, end }.into();
@@ -99,8 +62,9 @@ pub(super) fn check_position(
     if let Some(last_fetched_epoch) = params.last_fetched_epoch {
         let (epoch, mut epoch_end) =
             log.end_offset_for_epoch(last_fetched_epoch).ok_or_else(out_of_range)?;
-        if epoch_end < end {
-            epoch_end = doubts.certain_epoch_end(log, epoch, epoch_end, offset)?;
+        if epoch_end <= inexact_end {
+            epoch_end =
+                log.end_after_cut(epoch_end).map_err(|it| ReplicaError::from_read_error(&it))?;
         }
         if epoch < last_fetched_epoch || epoch_end < offset {
             return Ok(Some((epoch, epoch_end)));

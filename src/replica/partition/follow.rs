@@ -14,11 +14,11 @@ use super::slot::LogSlot;
 use super::state::PartitionState;
 use super::waiters::{WaitCondition, WaiterRegistration};
 use bytes::Bytes;
-use ottla_base::common::{BrokerId, LeaderEpoch, Offset};
+use ottla_base::common::{BrokerId, EpochStarts, LeaderEpoch, Offset};
 use ottla_base::reached;
 use ottla_metadata::is_internal_topic;
-use ottla_protocol::messages::fetch::EpochEndOffset;
-use ottla_storage::{DiskError, Log, Reliance};
+use ottla_protocol::messages::fetch::{EpochEndOffset, EpochStart};
+use ottla_storage::{DiskError, Log, Reliance, SourceGaps};
 
 /// Where a follower's log ends, and whom it follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,8 +56,7 @@ pub struct LeaderRecords<'a> {
     pub batches: &'a Bytes,
     pub high_watermark: Offset,
     pub start_offset: Offset,
-    /// What the gaps among the batches have given way to.
-    pub reliance: Reliance,
+    pub gaps: SourceGaps,
 }
 
 /// The work that remains after a follower's append.
@@ -146,12 +145,7 @@ impl Partition {
             });
             let segment = log.active_base_offset();
             let result = reserved.and_then(|()| {
-                log.append_replicated(
-                    records.batches,
-                    position.leader_epoch,
-                    records.reliance,
-                    now_ms,
-                )
+                log.append_replicated(records.batches, position.leader_epoch, &records.gaps, now_ms)
             });
             if is_closed {
                 log.expire_copied_producers(records.batches, now_ms);
@@ -223,4 +217,15 @@ pub fn encode_reliance(reliance: Reliance) -> EpochEndOffset {
         epoch: reliance.epoch.unwrap_or(LeaderEpoch::NONE).0,
         end_offset: reliance.until,
     }
+}
+
+#[inline]
+pub fn encode_epoch_starts(starts: &EpochStarts) -> Vec<EpochStart> {
+    let encode = |it: &(LeaderEpoch, Offset)| EpochStart { epoch: it.0.0, start_offset: it.1 };
+    starts.entries().iter().map(encode).collect()
+}
+
+pub fn decode_epoch_starts(starts: &[EpochStart]) -> EpochStarts {
+    let entries = starts.iter().map(|it| (LeaderEpoch(it.epoch), it.start_offset));
+    EpochStarts::new(&Vec::from_iter(entries), 0)
 }

@@ -14,7 +14,7 @@ use ottla_base::common::Offset;
 use ottla_base::env::Files;
 use ottla_base::reached;
 use ottla_storage::{
-    Cut, CutOutcome, DiskError, LocalBase, Log, ReadPlan, Reliance, Sequel, StorageError,
+    Cut, CutOutcome, DiskError, LocalBase, Log, ReadPlan, Sequel, SourceGaps, StorageError,
 };
 
 /// The most that is copied under the lock during the swap. A larger backlog postpones the swap.
@@ -94,7 +94,7 @@ pub struct FutureLogChunk {
     /// The end offset of the future log when the batches were read.
     future_end_offset: Offset,
     truncation_count: u32,
-    reliance: Reliance,
+    gaps: SourceGaps,
     pub batches: Bytes,
 }
 
@@ -215,7 +215,7 @@ impl Partition {
             let chunk = FutureLogChunk {
                 future_end_offset: future.log.end_offset(),
                 truncation_count: future.log.truncation_count(),
-                reliance: log.reliance(),
+                gaps: log.gaps_from(future.log.end_offset()),
                 batches: Bytes::new(),
             };
             Some((plan, chunk, future.dir_index))
@@ -234,8 +234,8 @@ impl Partition {
         self.with_state(|state, _| {
             if state.future().is_some_and(|future| future.is_continued_by(chunk)) {
                 let batches = chunk.batches.clone();
-                let reliance = chunk.reliance;
-                self.write_future(state, move |log| log.append_copied(&batches, reliance, now_ms))?;
+                let gaps = chunk.gaps.clone();
+                self.write_future(state, move |log| log.append_copied(&batches, &gaps, now_ms))?;
             }
             Ok(())
         })
@@ -309,10 +309,10 @@ impl Partition {
             }
             let Some(plan) = future.plan_copy(log, now_ms)? else { return Ok(None) };
             let batches = read_batches(&plan, FINAL_COPY_BYTES_MAX)?;
-            let end_offset = log.end_offset();
+            let (end_offset, gaps) = (log.end_offset(), log.gaps_from(future.log.end_offset()));
             let (reliance, source_cut_ms) = (log.reliance(), log.source_cut_ms());
             self.write_future(state, move |copy| {
-                copy.append_copied(&batches, reliance, now_ms)?;
+                copy.append_copied(&batches, &gaps, now_ms)?;
                 if copy.end_offset() != end_offset {
                     return Ok(());
                 }

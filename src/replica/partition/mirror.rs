@@ -184,8 +184,8 @@ impl Partition {
                 return Err(RetriableReplicaError::NotEnoughReplicas { in_sync, needed }.into());
             }
             let segment = log.active_base_offset();
-            let reliance = Reliance::assumed(source_end.unwrap_or(0));
-            let error = log.append_mirrored(batches, position.leader_epoch, reliance, now_ms).err();
+            let gaps = Reliance::assumed(source_end.unwrap_or(0)).into();
+            let error = log.append_mirrored(batches, position.leader_epoch, &gaps, now_ms).err();
             log.expire_copied_producers(batches, now_ms);
             let (end_offset, has_rolled) = (log.end_offset(), log.active_base_offset() != segment);
             if self.take_up_damage(state, wakeups) {

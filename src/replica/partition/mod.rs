@@ -91,7 +91,10 @@ pub(super) use append::{
 };
 pub use cut::Truncation;
 pub(super) use cut::TruncationProgress;
-pub use follow::{FetchPosition, FollowerStep, LeaderRecords, encode_reliance};
+pub use follow::{
+    FetchPosition, FollowerStep, LeaderRecords, decode_epoch_starts, encode_epoch_starts,
+    encode_reliance,
+};
 pub(super) use followers::{IsrStep, PROPOSAL_RETRY_DELAY};
 pub(super) use future_log::{FutureLog, FutureLogRead, MoveError};
 pub(super) use handover::CATCH_UP_MAX;

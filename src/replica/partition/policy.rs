@@ -43,8 +43,6 @@ pub struct LogPolicy {
     pub refill: Refill,
     /// A log with a lower id is left from an earlier copy of the same topic.
     pub copy_id: Option<i64>,
-    /// Retention or DeleteRecords can raise the log's start.
-    pub may_delete: bool,
     has_store: bool,
     retention: Retention,
     local_retention: Retention,
@@ -121,7 +119,6 @@ impl LogPolicy {
             writer: if partition.is_closed() { Writer::Source } else { Writer::Clients },
             refill,
             copy_id: partition.mirror.as_ref().map(|mirror| mirror.creation_offset),
-            may_delete: config.cleanup_policy.delete,
             has_store: config.has_remote_store,
             retention: Retention::total(config),
             local_retention: Retention::by_timestamps(

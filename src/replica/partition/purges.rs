@@ -13,7 +13,7 @@ use super::state::PartitionState;
 use ottla_base::common::{BrokerId, Offset};
 use ottla_base::env::Instant;
 use ottla_base::reached;
-use ottla_storage::{Log, LogCopy, Reliance, Sequel};
+use ottla_storage::{Log, LogCopy, Sequel, SourceGaps};
 
 /// How long the ISR must have been complete. A replica that has just returned gets tombstones that
 /// have long expired, and would drop them before its consumers or its disk have seen them.
@@ -26,11 +26,11 @@ pub(super) struct CopySource {
     purged_below: Offset,
 }
 
-/// What a copy must know of its source's compaction. Each is 0 unless it lies beyond the copy's end.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+/// What a copy must know of its source's compaction. It has only what lies beyond the copy's end.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CompactionMarks {
     pub purged_below: Offset,
-    pub reliance: Reliance,
+    pub gaps: SourceGaps,
 }
 
 impl CompactionMarks {
@@ -38,7 +38,7 @@ impl CompactionMarks {
     pub(super) fn beyond(log: &Log, offset: Offset) -> Option<Box<Self>> {
         let marks = Self {
             purged_below: if log.purged_below() > offset { log.purged_below() } else { 0 },
-            reliance: if log.reliance().until > offset { log.reliance() } else { Reliance::NONE },
+            gaps: log.gaps_from(offset),
         };
         (marks != Self::default()).then(|| Box::new(marks))
     }

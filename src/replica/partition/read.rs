@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 
 use super::Partition;
-use super::divergence::{GapDoubts, check_position, is_unproven};
+use super::divergence::{check_position, inexact_end_for, is_unproven};
 use super::followers::FollowerProgress;
 use super::purges::CompactionMarks;
 use super::state::{PartitionState, last_stable_offset};
@@ -89,8 +89,7 @@ pub struct PartitionReadParams<'a> {
     pub log_start_offset: Offset,
     /// What a follower's gaps have given way to, if that lies beyond its end.
     pub reliance: Reliance,
-    /// A follower's own high watermark if it wants to learn of a higher one at once, or has records of
-    /// an earlier epoch above it. Else the largest offset.
+    /// A follower's own high watermark if it wants to learn of a higher one at once. Else the largest offset.
     pub high_watermark: Offset,
 }
 
@@ -273,13 +272,13 @@ impl Partition {
     ) -> bool {
         let Some(broker) = &follower.registration else { return false };
         self.with_state(|state, wakeups| {
-            let doubts = GapDoubts::of_follower(state, follower.id, params);
+            let inexact_end = inexact_end_for(state, follower.id);
             let is_unproven = is_unproven(state, follower.id, params);
             let Ok(log) = state.leader_log_in_epoch(params.current_leader_epoch) else {
                 return false;
             };
             let leader_end_offset = log.end_offset();
-            if is_unproven || !matches!(check_position(log, params, doubts), Ok(None)) {
+            if is_unproven || !matches!(check_position(log, params, inexact_end), Ok(None)) {
                 return false;
             }
             let is_eligible = broker.is_active()
@@ -314,7 +313,7 @@ impl Partition {
         let epoch = params.current_leader_epoch;
         let (mut preferred_replica, mut is_throttled) = (None, false);
         let (mut damaged_from, epoch_max) = (None, state.role().batch_epoch_max());
-        let (mut doubts, uploads) = (GapDoubts::NONE, state.tier.uploads);
+        let (mut inexact_end, uploads) = (0, state.tier.uploads);
         let log = match reader {
             FetchReader::Repair => {
                 damaged_from = state.damaged_from();
@@ -341,13 +340,13 @@ impl Partition {
                 if is_unproven(state, follower.id, params) {
                     return Ok((start_over(state.leader_log()?, params, high_watermark), None));
                 }
-                doubts = GapDoubts::of_follower(state, follower.id, params);
+                inexact_end = inexact_end_for(state, follower.id);
                 state.leader_log()?
             }
         };
         let is_peer = matches!(reader, FetchReader::Follower(_) | FetchReader::Repair);
         let read = LogReadInfo {
-            diverging_epoch: check_position(log, params, doubts)?,
+            diverging_epoch: check_position(log, params, inexact_end)?,
             preferred_replica,
             is_throttled,
             compaction: if is_peer { CompactionMarks::beyond(log, fetch_offset) } else { None },

@@ -238,7 +238,6 @@ impl Job<'_> {
             && (config.bucket_mode() == BucketMode::Backup
                 || (manifest.is_empty() && !log.folder.has_orphans(&manifest).await?))
         {
-            self.flush(Log::has_flushed_start).await?;
             return storage.with_log(log, |log, _| log.forget_history()).await;
         }
         let (until, now_ms) =

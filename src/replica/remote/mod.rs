@@ -3,7 +3,7 @@
 //! - `schedule.rs` looks at each directory's replicas every second, and starts a `job.rs` for those
 //!   with work. A job reads the manifest, and evicts what that covers.
 //! - A leader's job also applies retention and uploads (`upload.rs`, `compacted.rs`). After an unclean
-//!   election or a restore, it first makes the log continue the bucket (`reconcile.rs`, `epoch_gap.rs`,
+//!   election or a restore, it first makes the log continue the bucket (`reconcile.rs`,
 //!   `stand_in.rs`).
 //! - `mirror.rs` follows the cuts that a closed mirror's source asks for.
 //! - `regain.rs` keeps the records of older disks that the bucket would take away.
@@ -24,7 +24,6 @@
 mod cache;
 mod compacted;
 mod download;
-mod epoch_gap;
 mod gauges;
 mod job;
 mod lag;

@@ -20,7 +20,7 @@ use ottla_config::BucketMode;
 use ottla_metadata::is_internal_topic;
 use ottla_protocol::batch::batches;
 use ottla_remote::{Chunk, Manifest, ManifestChange, RemoteError, Transaction, retry};
-use ottla_storage::{Completeness, History, Log, LogCopy, Reliance, Sequel};
+use ottla_storage::{Completeness, History, Log, LogCopy, Reliance, Sequel, SourceGaps};
 
 /// Up to where `log` is known to have the same records as the bucket.
 pub(super) fn common_end(log: &Log, manifest: &Manifest) -> Offset {
@@ -100,15 +100,22 @@ pub(super) fn contradicts(log: &Log, stable_offset: Offset, manifest: &Manifest)
     from < stable_offset && !continues(log, manifest)
 }
 
-/// What `log` can keep, and why it has to give up the rest. See [`Job::doubtful_from`].
+/// The start of the bucket's first epoch after those that it shares with `log`, unless that is exact.
+fn inexact_epoch_start(log: &Log, manifest: &Manifest) -> Option<Offset> {
+    let common_epoch = log.epoch_for_offset(common_end(log, manifest) - 1)?;
+    let (_, start) = manifest.epochs().find(|(epoch, _)| *epoch > common_epoch)?;
+    (start <= manifest.epochs_exact_from()).then_some(start)
+}
+
+/// What `log` can keep, and why it has to give up the rest. See [`Job::find_comparable_end`].
 fn plan_truncation(
     log: &Log,
     manifest: &Manifest,
     hole: Option<Offset>,
-    doubtful_from: Offset,
+    comparable_end: Offset,
 ) -> (Offset, Truncation) {
     let common_end = common_end(log, manifest);
-    let kept = log.as_copy().below(common_end.min(doubtful_from).min(hole.unwrap_or(Offset::MAX)));
+    let kept = log.as_copy().below(common_end.min(comparable_end).min(hole.unwrap_or(Offset::MAX)));
     // The bucket may have got what follows a hole from this very log.
     let reliance = if hole.is_some() { Reliance::NONE } else { log.reliance() };
     let is_lacking = kept.completeness(bucket_sequel(manifest, reliance)).is_lacking();
@@ -282,12 +289,13 @@ impl Job<'_> {
         manifest: &Arc<Manifest>,
         hole: Option<Offset>,
     ) -> Result<bool, TierError> {
-        let (compared, doubtful_from) = (manifest.clone(), self.doubtful_from(manifest).await?);
+        let (compared, comparable_end) =
+            (manifest.clone(), self.find_comparable_end(manifest).await?);
         let comparison = self.storage.with_log(self.log, move |log, _| {
             Ok((hole.is_some() || !continues(log, &compared)).then(|| {
                 (
                     log.history().map_or(0, |it| it.start_offset),
-                    plan_truncation(log, &compared, hole, doubtful_from),
+                    plan_truncation(log, &compared, hole, comparable_end),
                 )
             }))
         });
@@ -311,6 +319,26 @@ impl Job<'_> {
             self.skip_to(History { end_offset: history.start_offset, ..history }, manifest).await?;
         }
         self.download(manifest).await
+    }
+
+    /// Up to where the leader epochs tell whether the log has the bucket's records. An epoch whose start is
+    /// not exact may have begun anywhere in the gap before it, and each chunk ends with a batch. So if it
+    /// seems to begin at 9, in a chunk from 3 on, the log keeps nothing from 3 on.
+    async fn find_comparable_end(&self, manifest: &Arc<Manifest>) -> Result<Offset, TierError> {
+        let Self { storage, log, .. } = self;
+        // A sole replica has no other history, and a tiered log that is behind keeps no record.
+        if !log.partition.was_replicated() || log.mode().is_tiered() {
+            return Ok(Offset::MAX);
+        }
+        let compared = manifest.clone();
+        let start = storage.with_log(log, move |log, _| Ok(inexact_epoch_start(log, &compared)));
+        let Some(start) = start.await? else { return Ok(Offset::MAX) };
+        Ok(match log.folder.find_chunk(manifest, start - 1, i64::MIN).await {
+            Ok(Some(chunk)) if chunk.end_offset > start => chunk.base_offset,
+            // The log may be the last to have the records of a lost page.
+            Err(error) if !error.is_loss() => return Err(error.into()),
+            _ => Offset::MAX,
+        })
     }
 
     async fn cut(&self, position: FetchPosition, truncation: Truncation) -> Result<(), TierError> {
@@ -439,24 +467,24 @@ impl Job<'_> {
         manifest: &Manifest,
     ) -> Result<(), TierError> {
         // Only a complete copy is published, so it has all that it has relied on.
-        let end = Reliance { until: manifest.end_offset, epoch: manifest.last_epoch() };
-        self.append_of_copy(batches, manifest.start_offset, end).await
+        let reliance = Reliance { until: manifest.end_offset, epoch: manifest.last_epoch() };
+        let gaps = SourceGaps { reliance, epoch_starts: manifest.epoch_starts() };
+        self.append_of_copy(batches, manifest.start_offset, gaps).await
     }
 
-    /// Appends batches of a copy that ends with its `reliance`.
+    /// Appends batches of a copy that ends with the reliance of its `gaps`.
     pub(super) async fn append_of_copy(
         &self,
         batches: Bytes,
         start_offset: Offset,
-        reliance: Reliance,
+        gaps: SourceGaps,
     ) -> Result<(), TierError> {
         let Self { storage, log, .. } = self;
         let (partition, now_ms) = (log.partition.clone(), storage.env.clock.wall_ms());
         let position = self.position().await?;
-        let high_watermark = reliance.until;
+        let high_watermark = gaps.reliance.until;
         let appending = storage.on_disk(partition.dir_index(), move || {
-            let records =
-                LeaderRecords { batches: &batches, high_watermark, start_offset, reliance };
+            let records = LeaderRecords { batches: &batches, high_watermark, start_offset, gaps };
             partition.append_replicated(position, &records, now_ms)
         });
         if let Some(scope) = appending.await?.due_flush {

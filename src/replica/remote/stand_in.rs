@@ -71,7 +71,7 @@ impl Job<'_> {
             let reading = self.storage.with_log(self.log, move |log, _| {
                 log.read_cut_records(from..to, |it| Some(it.leader_epoch) >= log.last_epoch())
             });
-            self.append_of_copy(reading.await?.into(), 0, Reliance::assumed(to)).await?;
+            self.append_of_copy(reading.await?.into(), 0, Reliance::assumed(to).into()).await?;
             match self.position().await?.end_offset {
                 end if end > from => from = end,
                 end => return self.lead_when_flushed(end).await,

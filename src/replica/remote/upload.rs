@@ -231,9 +231,10 @@ impl Job<'_> {
         let position = storage.with_log(log, move |log, _| {
             let floor = log.segment_base_for(bucket_end).max(log.local_start_offset());
             // A small chunk must keep the tombstones that the log has purged.
-            Ok((floor.max(log.purged_below()), log.bytes_from(bucket_end)?))
+            let floor = floor.max(log.purged_below());
+            Ok((floor, log.bytes_from(bucket_end)?, log.epoch_starts_from(bucket_end)))
         });
-        let (floor, new_bytes) = position.await?;
+        let (floor, new_bytes, epoch_starts) = position.await?;
         // The last chunks may have records that a log lacks before it leads.
         let floor = if log.term.duty == BucketDuty::Lead { floor } else { bucket_end };
         let mut base_offset = change.manifest().merge_base(new_bytes, floor);
@@ -259,9 +260,8 @@ impl Job<'_> {
         lock(&log.progress).last_upload = Some(storage.env.clock.now());
         reached!("upload");
         let aborted_txns = read.aborted_txns.iter().map(to_transaction).collect();
-        change
-            .add_chunk(Chunk { base_offset, batches: read.batches, aborted_txns }, stable_offset)
-            .await?;
+        let chunk = Chunk { base_offset, batches: read.batches, aborted_txns };
+        change.add_chunk(chunk, &epoch_starts, stable_offset).await?;
         storage.count(&log.partition, |counts| {
             counts.copy_requests += 1;
             counts.copy_bytes += size_bytes as u64;

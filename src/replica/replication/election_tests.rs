@@ -36,7 +36,7 @@ fn emptied_follower() -> TestNode {
         batches: &bytes::Bytes::new(),
         high_watermark: 4,
         start_offset: 4,
-        reliance: Reliance::NONE,
+        gaps: Reliance::NONE.into(),
     };
     assert!(node.replicas.follower.append(&node.partition(0), &mut position(&node), &records));
     node

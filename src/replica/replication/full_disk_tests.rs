@@ -64,7 +64,7 @@ async fn a_follower_with_a_full_disk_takes_over_the_log_start_offset() {
         batches: &batches,
         high_watermark: 3,
         start_offset: 1,
-        reliance: Reliance::NONE,
+        gaps: Reliance::NONE.into(),
     };
     assert!(!node.replicas.follower.append(&node.partition(0), &mut { before }, &records));
     let expected = FollowerStep::Fetch {

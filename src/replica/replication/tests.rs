@@ -232,7 +232,7 @@ pub(super) fn replicate(
         batches: &batches.concat().into(),
         high_watermark,
         start_offset: 0,
-        reliance: Reliance::NONE,
+        gaps: Reliance::NONE.into(),
     };
     node.replicas.follower.append(&node.partition(0), &mut { position }, &records)
 }
@@ -534,7 +534,7 @@ async fn a_follower_serves_consumers_and_names_the_leader_once_it_has_fallen_beh
                 batches,
                 high_watermark: 2,
                 start_offset: 1,
-                reliance: Reliance::NONE,
+                gaps: Reliance::NONE.into(),
             };
             node.replicas.follower.append(&node.partition(0), &mut position(&node), &records);
             let reader = FetchReader::Consumer { rack_brokers: vec![BrokerId(3)] };
@@ -555,7 +555,7 @@ async fn a_damaged_follower_serves_no_consumer_and_names_the_leader() {
     let mut node = node(2, &[1, 2], &[]);
     let batches = &[stored(0, 0), stored(1, 0)].concat().into();
     let records =
-        LeaderRecords { batches, high_watermark: 2, start_offset: 0, reliance: Reliance::NONE };
+        LeaderRecords { batches, high_watermark: 2, start_offset: 0, gaps: Reliance::NONE.into() };
     node.replicas.follower.append(&node.partition(0), &mut position(&node), &records);
     assert!(node.partition(0).give_up_corrupt_records(0));
     node.apply([partition_change(1, 0, UNCHANGED, Some(&[2]))]);

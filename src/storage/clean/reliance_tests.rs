@@ -57,7 +57,7 @@ fn a_copy_takes_on_the_reliance_of_its_source_with_its_first_gap_until_it_is_emp
     let mut copy = disk.create(&disk.open().unwrap());
     for (batches, expected) in [(read(&log, 1), 9), (whole, 0)] {
         copy.truncate_to(0, NOW).unwrap();
-        copy.append_replicated(&batches, EPOCH, Reliance::assumed(9), NOW).unwrap();
+        copy.append_replicated(&batches, EPOCH, &Reliance::assumed(9).into(), NOW).unwrap();
         assert_eq!(copy.reliance().until, expected);
     }
 }
@@ -114,7 +114,7 @@ fn a_copy_of_a_topic_that_is_no_longer_compacted_relies_on_nothing() {
     let disk = TestDisk::new(Default::default());
     let mut copy = disk.create(&disk.open().unwrap());
     let batches = log.read(1, 2, usize::MAX, true).unwrap().read().unwrap();
-    copy.append_replicated(&batches, EPOCH, Reliance::assumed(9), NOW).unwrap();
+    copy.append_replicated(&batches, EPOCH, &Reliance::assumed(9).into(), NOW).unwrap();
     assert_eq!(copy.reliance(), Reliance::NONE);
 }
 

@@ -59,7 +59,8 @@ impl Log {
     ) -> Result<Option<DeletedSegments>, DiskError> {
         let old = cleaned.sources();
         let Some(index) = self.position_of(old) else { return Ok(None) };
-        let new = cleaned.file();
+        let (new, sealed) = (cleaned.file(), Arc::new(cleaned.to_sealed()));
+        self.unlist_segments(sealed.base_offset()..sealed.next_base_offset)?;
         new.change_suffix(SWAP_SUFFIX).map_err(|error| roll_back_renames(cleaned, 0, error))?;
         for (count, segment) in old.iter().enumerate() {
             if let Err(error) = segment.file.mark_deleted() {
@@ -69,7 +70,7 @@ impl Log {
         if let Err(error) = new.change_suffix("") {
             return Err(roll_back_renames(cleaned, old.len(), error));
         }
-        let sealed = Arc::new(cleaned.to_sealed());
+        self.list_segment(sealed.as_flushed());
         self.splice_sealed(index..index + old.len(), &[sealed]);
         // The next startup removes any snapshots that cannot be removed now.
         drop(self.remove_snapshots(&old[1..]));

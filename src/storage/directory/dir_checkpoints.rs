@@ -27,8 +27,6 @@ pub struct CheckpointRow {
     pub high_watermark: Offset,
     /// `None` if the log has not been compacted.
     pub first_dirty_offset: Option<Offset>,
-    /// For the clean shutdown marker. `None` for a single segment, whose loss the offsets show.
-    pub segment_count: Option<usize>,
     /// The log's state is durable, and not just that of a new log, which may yet be marked as damaged.
     pub(crate) has_stored_marks: bool,
     pub(crate) lowering_count: u32,
@@ -69,17 +67,11 @@ impl Log {
             start_offset: (start > self.first_base_offset()).then_some(start),
             high_watermark,
             first_dirty_offset: Some(self.first_dirty_offset()).filter(|offset| *offset > 0),
-            segment_count: (!self.sealed().is_empty()).then(|| self.filled_segment_count()),
             has_stored_marks: self.is_state_stored()
                 && (self.end_offset() > 0 || self.damaged_from().is_some()),
             lowering_count: self.location().lowering_count(),
             location: self.location().clone(),
         }
-    }
-
-    pub(crate) fn filled_segment_count(&self) -> usize {
-        let sealed = self.sealed().iter().filter(|segment| segment.size_bytes > 0).count();
-        sealed + usize::from(self.active().size_bytes > 0)
     }
 }
 

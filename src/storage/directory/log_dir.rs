@@ -384,9 +384,7 @@ impl LogDir {
             self.plan_replacement(name, &content, &mut plan)?;
         }
         // The marker is renamed last, so that it never exists without the checkpoints.
-        let mut marker = CleanShutdownMarker::new(broker_epoch);
-        let count = |row: &CheckpointRow| Some((row.partition.to_string(), row.segment_count?));
-        marker.segment_counts.extend(rows.iter().filter_map(count));
+        let marker = CleanShutdownMarker::new(broker_epoch);
         self.plan_replacement(CLEAN_SHUTDOWN, marker.encode().as_bytes(), &mut plan)?;
         plan.run(&self.context.files)
     }

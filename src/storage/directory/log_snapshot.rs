@@ -89,6 +89,7 @@ impl StageLogParams<'_> {
             is_never_compacted: !may_have_gaps,
             purged_below,
             reliance: may_have_gaps.then(|| Reliance::assumed(self.snapshot.end_offset)),
+            epochs_exact_from: Some(if may_have_gaps { self.snapshot.end_offset } else { 0 }),
             ..LogState::default()
         };
         StateFile::new(self.topic_id, state)

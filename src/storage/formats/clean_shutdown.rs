@@ -2,12 +2,7 @@
 //!
 //! The marker names the broker epoch under which it was written, and counts only if that is the
 //! last epoch the broker registered. Its removal at startup therefore needs no fsync.
-//!
-//! It also counts the logs' segments, in a field that Kafka and earlier releases ignore. Nothing else
-//! tells a segment that was removed from one that retention or compaction took, and a count that is
-//! part of the marker cannot be out of date.
 
-use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -25,14 +20,11 @@ pub(crate) struct CleanShutdownMarker {
     version: i32,
     #[serde(rename = "brokerEpoch")]
     pub broker_epoch: i64,
-    /// By partition name, the number of segments that are not empty, if the log has sealed ones.
-    #[serde(rename = "ottlaSegments", default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub segment_counts: BTreeMap<String, usize>,
 }
 
 impl CleanShutdownMarker {
     pub(crate) fn new(broker_epoch: i64) -> Self {
-        Self { version: 0, broker_epoch, segment_counts: BTreeMap::new() }
+        Self { version: 0, broker_epoch }
     }
 
     pub(crate) fn encode(&self) -> String {

@@ -6,6 +6,7 @@ use std::sync::{PoisonError, RwLock};
 
 use uuid::Uuid;
 
+use super::segment_list::ListedSegment;
 use ottla_base::common::{Offset, TopicPartition};
 
 /// The longest file name that file systems accept.
@@ -24,9 +25,11 @@ const FUTURE_DIR_SUFFIX: &str = "-future";
 const DELETE_DIR_SUFFIX: &str = "-delete";
 const STRAY_DIR_SUFFIX: &str = "-stray";
 pub(crate) const EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
+/// The next leader epoch checkpoint, until its flush has run.
+pub(crate) const PLANNED_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint.tmp";
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 pub(crate) const RECOVERY_MARK: &str = ".ottla_recovery_mark";
-/// An offset follows this.
+/// Formats 7 to 16 mark deleted segments with an empty file whose name begins like this.
 pub(crate) const DELETION_MARK_PREFIX: &str = ".ottla_deleted_below_";
 
 /// The kinds of files that are named after an offset.
@@ -73,6 +76,9 @@ pub(crate) fn parse_segment_file(name: &str) -> Option<(Offset, FileKind)> {
 
 /// Returns whether a log could have created a file with this name.
 pub(crate) fn is_log_file(name: &str) -> bool {
+    if ListedSegment::parse(name).is_some() {
+        return true;
+    }
     let suffixes = [DELETED_SUFFIX, CLEANED_SUFFIX, SWAP_SUFFIX, TMP_SUFFIX];
     let name = suffixes.iter().find_map(|suffix| name.strip_suffix(suffix)).unwrap_or(name);
     [PARTITION_METADATA, EPOCH_CHECKPOINT].contains(&name) || parse_segment_file(name).is_some()

@@ -18,7 +18,9 @@ const NEW_LOG_LINE: &str = "\nottla_compacted: never dirty_from=0000000000000000
 const RELIANCE_KEY: &str = "relied_on: ";
 /// Only a mirror has this line. If it is torn or corrupt, it counts as absent.
 const COPY_KEY: &str = "copy_id: ";
-/// Only a mirror that was cut has this line, after all others. If it is torn or corrupt, it counts as absent.
+/// Only a log that may have gaps has this line, after all others. Without it, no epoch's start is exact.
+const EXACT_KEY: &str = "exact_from: ";
+/// Only a mirror that was cut has this line. If it is torn or corrupt, it counts as absent.
 const CUT_KEY: &str = "cut_to_source_ms: ";
 /// Only a tiered log has this line, before that of a mirror. It may be torn only before anything is evicted.
 const TIERED_KEY: &str = "tiered: ";
@@ -42,6 +44,8 @@ pub(crate) struct LogState {
     pub history: Option<History>,
     /// The time in the label of a mirror's last cut. See [`crate::Log::source_cut_ms`].
     pub source_cut_ms: Option<i64>,
+    /// See [`crate::Log::epochs_exact_from`]. Formats before 17 lack this.
+    pub epochs_exact_from: Option<Offset>,
 }
 
 /// The records of a tiered log that have been evicted. There are none unless the start is below the end.
@@ -120,7 +124,7 @@ pub(crate) enum StateLine {
 
 impl LogState {
     pub fn of_new_log() -> Self {
-        Self { is_never_compacted: true, ..Self::default() }
+        Self { is_never_compacted: true, epochs_exact_from: Some(0), ..Self::default() }
     }
 
     /// Returns the whole file.
@@ -140,6 +144,9 @@ impl LogState {
         file.extend(self.copy_id.map(|id| number_line(COPY_KEY, id)));
         file.extend(self.reliance.map(reliance_line));
         file.extend(self.source_cut_ms.map(|ms| number_line(CUT_KEY, ms)));
+        if !self.is_never_compacted {
+            file.extend(self.epochs_exact_from.map(|offset| number_line(EXACT_KEY, offset)));
+        }
         file
     }
 
@@ -156,6 +163,10 @@ impl LogState {
                 copy_id: parse_number_line(file, COPY_KEY),
                 history: History::parse(file),
                 source_cut_ms: parse_number_line(file, CUT_KEY),
+                epochs_exact_from: match state.is_never_compacted {
+                    true => Some(0),
+                    false => parse_number_line(file, EXACT_KEY),
+                },
                 ..state
             }),
             None if file.trim_end_matches('\0').len() >= FILE_BYTES => StateLine::Corrupt,
@@ -283,6 +294,7 @@ mod tests {
                 copy_id: (lines & 2 > 0).then_some(5),
                 source_cut_ms: (lines & 2 > 0).then_some(6),
                 history: (lines & 1 > 0).then_some(history),
+                epochs_exact_from: (lines & 4 > 0).then_some(8),
                 ..LogState::default()
             };
             let text = state.encode(TopicId::NONE);

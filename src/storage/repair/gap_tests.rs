@@ -56,7 +56,10 @@ fn with_copied_gaps(offsets: &[Offset]) -> Replica {
 fn copy_batch(replica: &mut Replica, offset: Offset) {
     let mut builder = BatchBuilder::new(offset).leader_epoch(EPOCH);
     builder.push(NOW, Some(b"k"), Some(b"v"), &[]);
-    replica.log.append_copied(&builder.build(), Reliance::assumed(offset + 1), NOW).unwrap();
+    replica
+        .log
+        .append_copied(&builder.build(), &Reliance::assumed(offset + 1).into(), NOW)
+        .unwrap();
 }
 
 #[test]

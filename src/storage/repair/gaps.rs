@@ -1,4 +1,4 @@
-//! What an offset gap means, and the search for gaps between segments.
+//! What an offset gap means, and the empty segments that stand for lost ones.
 //!
 //! Only compaction leaves gaps, here or on the leader that a log was copied from. A new log's
 //! `partition.metadata` says that it was never compacted, until just before its first gap is made.
@@ -6,8 +6,9 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::error::{DiskError, unless_corrupt};
+use crate::error::DiskError;
 use crate::formats::file_names::FileKind;
+use crate::formats::segment_list::ListedSegment;
 use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment_files::SegmentFiles;
 use crate::writing::log::Log;
@@ -97,46 +98,12 @@ impl Log {
     ) -> Result<Arc<SealedSegment>, DiskError> {
         let mut empty = self.create_segment(offsets.start, now_ms)?;
         empty.seal_indexes(&self.dir().files).inspect_err(|_| drop(empty.file.remove()))?;
-        Ok(Arc::new(SealedSegment::new(empty.file, 0, offsets.end)))
-    }
-
-    /// Looks at the ends of the sealed segments, which takes a few KiB of each. If a gap is damage,
-    /// those that end early are marked for a repair, and no read passes over what they lack.
-    /// Otherwise this returns the base offset of the first one that has lost its end.
-    ///
-    /// # Errors
-    /// [`DiskError`] if a file operation fails.
-    pub fn find_cut_segment(&self) -> Result<Option<Offset>, DiskError> {
-        let meaning = self.gap_meaning();
-        for segment in self.sealed().iter() {
-            let is_cut = meaning != GapMeaning::Damage
-                && unless_corrupt(segment.is_cut_short())? == Some(true);
-            if !is_cut && meaning != GapMeaning::Compaction {
-                self.has_damaging_gap_after(segment);
-            }
-            segment.file.close();
-            if is_cut {
-                return Ok(Some(segment.base_offset()));
-            }
+        if self.is_never_compacted() {
+            drop(GapMeaning::Damage.judge(&empty.file, offsets.clone()));
         }
-        Ok(None)
-    }
-
-    /// Marks the whole segments that a gap follows, and returns the number of gaps.
-    pub(crate) fn mark_removed_segments(&self) -> usize {
-        let precedes_gap = |segment: &&Arc<SealedSegment>| {
-            let is_marked = self.has_damaging_gap_after(segment);
-            let precedes_gap = is_marked && !segment.is_cut_short().unwrap_or(true);
-            segment.file.close();
-            precedes_gap
-        };
-        self.sealed().iter().filter(precedes_gap).count() + usize::from(self.lost_start().is_some())
-    }
-
-    fn has_damaging_gap_after(&self, segment: &SealedSegment) -> bool {
-        let next = segment.next_base_offset;
-        let Ok(end_offset) = segment.end_offset() else { return false };
-        let gap = end_offset.max(self.start_offset())..next;
-        !gap.is_empty() && self.gap_meaning().judge(&segment.file, gap).is_err()
+        let empty = SealedSegment::new(empty.file, 0, offsets.end);
+        // It should have at least a byte, so a startup before its repair finds the loss again.
+        self.list_segment(ListedSegment { flushed_bytes: 1, ..empty.as_flushed() });
+        Ok(Arc::new(empty))
     }
 }

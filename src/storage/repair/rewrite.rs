@@ -143,12 +143,10 @@ impl Log {
             self.allow_gaps(self.reliance_below(repair.committed_until))?;
         }
         let old = self.replace_segments(&repair.copy)?;
-        if old.is_some() && repair.is_full {
+        if old.is_some() && repair.is_full && self.insert_empty_segment(repair, now_ms).is_err() {
+            // The next repair of the same segment comes here again.
             let gap = repair.end_offset..repair.source.next_base_offset;
-            // After a failure, the next repair of the same segment comes here again.
-            let inserted = self.insert_empty_segment(repair, now_ms);
-            let file = inserted.as_ref().map_or(repair.copy.file(), |segment| &segment.file);
-            drop(GapMeaning::Damage.judge(file, gap));
+            drop(GapMeaning::Damage.judge(repair.copy.file(), gap));
         }
         Ok(old)
     }
@@ -158,7 +156,7 @@ impl Log {
         &mut self,
         repair: &SegmentRepair,
         now_ms: i64,
-    ) -> Result<Arc<SealedSegment>, DiskError> {
+    ) -> Result<(), DiskError> {
         let offset = repair.end_offset;
         let path = self.location().segment_path(offset, FileKind::Snapshot);
         let producers = repair.producers.iter();
@@ -169,8 +167,9 @@ impl Log {
         let empty = self.create_empty_segment(offset..repair.source.next_base_offset, now_ms)?;
         let copy = SealedSegment::new(repair.copy.file().clone(), repair.copy.size_bytes(), offset);
         let index = self.sealed().partition_point(|it| it.base_offset() < copy.base_offset());
-        self.splice_sealed(index..index + 1, &[Arc::new(copy), empty.clone()]);
-        Ok(empty)
+        self.list_segment(copy.as_flushed());
+        self.splice_sealed(index..index + 1, &[Arc::new(copy), empty]);
+        Ok(())
     }
 }
 

@@ -57,7 +57,10 @@ impl Replica {
             let Some(value) = value else { continue };
             let mut builder = BatchBuilder::new(offset);
             builder.push(NOW, None, Some(value.as_bytes()), &[]);
-            replica.log.append_replicated(&builder.build(), EPOCH, Reliance::NONE, NOW).unwrap();
+            replica
+                .log
+                .append_replicated(&builder.build(), EPOCH, &Reliance::NONE.into(), NOW)
+                .unwrap();
         }
         replica
     }
@@ -258,7 +261,7 @@ fn removed_first_segments_return_unless_there_is_no_other_replica() {
     assert!(replica.log.read(first, 33, 200, true).is_err());
     assert!(replica.log.plan_timestamp_search(0).first_at_or_after().is_err());
     let mut replica = replica.restart(|_| {});
-    assert_eq!(replica.log.find_cut_segment().unwrap(), None);
+    assert_eq!(replica.log.corrupt_segments(), [first]);
     replica.repair_from(&other).unwrap();
     assert!(replica.bytes() == other.bytes());
 
@@ -370,13 +373,13 @@ fn a_loss_after_a_deletion_is_noticed() {
 }
 
 #[test]
-fn a_gap_is_no_damage_once_the_log_may_have_been_compacted() {
+fn a_removed_segment_is_fetched_again_once_the_log_may_have_been_compacted() {
     type Change = fn(&mut Replica);
     let changes: [(&str, Change); 2] = [
         ("a leader has sent a gap", |replica| {
             let mut builder = BatchBuilder::new(40);
             builder.push(NOW, None, Some(b"v"), &[]);
-            replica.log.append_copied(&builder.build(), Reliance::NONE, NOW).unwrap();
+            replica.log.append_copied(&builder.build(), &Reliance::NONE.into(), NOW).unwrap();
         }),
         ("an earlier release has compacted it", |replica| {
             replica.disk.write_checkpoint("cleaner-offset-checkpoint", 7);
@@ -387,7 +390,8 @@ fn a_gap_is_no_damage_once_the_log_may_have_been_compacted() {
         change(&mut replica);
         let removed = replica.log.segments()[1];
         let replica = replica.restart(|disk| remove_segments(disk, &[removed.base_offset]));
-        assert_eq!((replica.scan(), replica.log.find_cut_segment().unwrap()), (0, None), "{case}");
+        let damage = (replica.scan(), replica.log.damaged_from());
+        assert_eq!(damage, (0, Some(removed.base_offset)), "{case}");
         assert_eq!(contents(&replica.log, removed.base_offset)[0].0, removed.next_base_offset);
     }
 }
@@ -418,7 +422,6 @@ fn the_sweep_of_a_repair_loses_no_record() {
         let is_complete = replica.repair(|it| other.fetch(it), Offset::MAX).is_ok();
         case.end(&replica.disk.sim);
         let mut replica = replica.restart(|disk| case.restart(&disk.sim));
-        replica.log.find_cut_segment().unwrap();
         replica.scan();
         let fetched = replica.repair_from(&other).unwrap();
         assert!(replica.bytes() == other.bytes());

@@ -8,6 +8,7 @@ use super::segment_files::SegmentFiles;
 use crate::error::DiskError;
 use crate::formats::file_names::FileKind;
 use crate::formats::index::{self, OffsetEntry, TimeEntry, last_entry};
+use crate::formats::segment_list::ListedSegment;
 use ottla_base::common::{NO_TIMESTAMP, Offset};
 
 /// A segment that no longer changes.
@@ -39,6 +40,15 @@ impl SealedSegment {
 
     pub(crate) fn base_offset(&self) -> Offset {
         self.file.base_offset
+    }
+
+    /// Its entry in the list of segments, once it is flushed.
+    pub(crate) fn as_flushed(&self) -> ListedSegment {
+        ListedSegment {
+            base_offset: self.base_offset(),
+            flushed_end: self.next_base_offset,
+            flushed_bytes: self.size_bytes,
+        }
     }
 
     /// Returns the largest timestamp and caches it. It comes from the last time index entry if its
@@ -122,30 +132,6 @@ impl SealedSegment {
             end_offset = header.next_offset();
         }
         Ok(end_offset)
-    }
-
-    /// Whether the end of the file is corrupt or missing. Compaction also makes a segment end before
-    /// the next one begins, but then its indexes name no offset that it lacks.
-    ///
-    /// # Errors
-    /// [`DiskError`] if a file operation fails.
-    pub(crate) fn is_cut_short(&self) -> Result<bool, DiskError> {
-        let reaches = |offset| self.reaches(offset);
-        let lacks_indexed_offset = || {
-            let by_offset =
-                self.file.search_index(FileKind::OffsetIndex, last_entry::<OffsetEntry>)?.flatten();
-            let by_time =
-                self.file.search_index(FileKind::TimeIndex, last_entry::<TimeEntry>)?.flatten();
-            match by_offset.map(|it| it.relative_offset).max(by_time.map(|it| it.relative_offset)) {
-                Some(last) => reaches(self.base_offset() + i64::from(last)).map(|found| !found),
-                None => Ok(false),
-            }
-        };
-        let result = match reaches(self.next_base_offset - 1) {
-            Ok(false) => lacks_indexed_offset(),
-            result => result.map(|_| false),
-        };
-        result.or_else(|error| if error.is_corruption() { Ok(true) } else { Err(error) })
     }
 
     /// Looks up a position at or before the batch that contains `offset`.

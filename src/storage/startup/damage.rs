@@ -8,7 +8,6 @@ use crate::directory::dir_checkpoints::CheckpointRow;
 use crate::directory::log_dir::LogDir;
 use crate::error::{DiskError, IoContext};
 use crate::formats::checkpoint::{CheckpointOffsets, decode_offsets};
-use crate::formats::clean_shutdown::CleanShutdownMarker;
 use crate::optional_files::{read_if_exists, remove_if_exists};
 use crate::writing::log::Log;
 use ottla_base::common::{CompactSort, IntoBTree, TopicPartition, lock};
@@ -28,35 +27,6 @@ impl LoadLogsResult {
         let marked = self.logs.iter().filter(|it| has_marks(&it.log)).map(|it| &it.partition);
         let vanished = self.vanished.iter().filter(|it| (params.id_to_refetch)(it).is_some());
         marked.chain(vanished).cloned().into_btree_set()
-    }
-
-    /// Marks the logs that have fewer segments than at the clean shutdown. The count does not say
-    /// which is missing, so they are damaged from their start, unless gaps or a short end show where.
-    pub(crate) fn note_removed_segments(&mut self, marker: &CleanShutdownMarker) {
-        if marker.segment_counts.is_empty() {
-            return;
-        }
-        for entry in self.logs.iter_mut().filter(|entry| !entry.is_future) {
-            let partition = entry.partition.to_string();
-            let expected = marker.segment_counts.get(&partition).copied().unwrap_or(0);
-            let found = entry.log.filled_segment_count();
-            if found < expected {
-                tracing::warn!(%partition, expected, found, "segments are gone since the shutdown");
-                let log = &entry.log;
-                if !log.is_never_compacted() {
-                    entry.damaged_from = Some(log.recorded_start());
-                    continue;
-                }
-                let gap_count = log.mark_removed_segments();
-                if found + gap_count < expected {
-                    entry.damaged_from.get_or_insert(if gap_count > 0 {
-                        log.end_offset()
-                    } else {
-                        log.recorded_start()
-                    });
-                }
-            }
-        }
     }
 }
 
@@ -79,14 +49,7 @@ impl LogDir {
             );
             if !*is_future {
                 let marks = [*damaged_from, log.damaged_from(), damaged.remove(partition)];
-                let mut mark = marks.into_iter().flatten().min();
-                // No crash takes what the cleaner has passed, and no gap would show what else is gone.
-                if mark.is_some()
-                    && !log.is_never_compacted()
-                    && log.first_dirty_offset() > log.end_offset()
-                {
-                    mark = mark.min(Some(log.recorded_start()));
-                }
+                let mark = marks.into_iter().flatten().min();
                 reached!("damage found at startup", mark.is_some());
                 log.set_damaged_from(mark);
                 *damaged_from = log.damaged_from();
@@ -114,6 +77,9 @@ impl LogDir {
         let changed =
             loaded.logs.iter_mut().map(|it| &mut *it.log).filter(|it| !it.is_state_stored());
         let stored = try_map_parallel(params.threads, changed.collect(), Log::store_state);
+        for entry in loaded.logs.iter_mut().filter(|it| !it.is_future) {
+            entry.log.update_segment_list(None);
+        }
         // The old rows show the loss until the state does. After that they would mislead a recovery.
         let remove_rows = |recreated: Vec<TopicPartition>| {
             recreated.iter().try_for_each(|it| self.remove_stale_checkpoint_rows(it))

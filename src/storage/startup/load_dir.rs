@@ -12,9 +12,7 @@ use crate::error::{DiskError, IoContext, StorageError};
 use crate::formats::checkpoint::{
     CLEANER_FILE, CheckpointOffsets, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE,
 };
-use crate::formats::clean_shutdown::{
-    CleanShutdownMarker, read_clean_shutdown_marker, remove_clean_shutdown_marker,
-};
+use crate::formats::clean_shutdown::{read_clean_shutdown_marker, remove_clean_shutdown_marker};
 use crate::formats::file_names::{
     DirName, FileKind, LogLocation, PARTITION_METADATA, is_log_file, parse_dir,
 };
@@ -147,7 +145,7 @@ impl LogDir {
         let marker =
             read_clean_shutdown_marker(&self.context.files, &self.path, params.last_broker_epoch)?;
         let had_clean_shutdown = marker.is_some();
-        let loaded = self.load_all(params, marker.as_ref()).and_then(|mut loaded| {
+        let loaded = self.load_all(params, had_clean_shutdown).and_then(|mut loaded| {
             self.repair_after_failure(&mut loaded.logs)?;
             Ok(loaded)
         });
@@ -185,9 +183,8 @@ impl LogDir {
     fn load_all(
         &self,
         params: &LoadLogsParams<'_>,
-        marker: Option<&CleanShutdownMarker>,
+        had_clean_shutdown: bool,
     ) -> Result<LoadLogsResult, StorageError> {
-        let had_clean_shutdown = marker.is_some();
         let checkpoints = self.read_startup_checkpoints(had_clean_shutdown)?;
         let mut deleted = Vec::new();
         let mut pending: Vec<PendingLog> = Vec::new();
@@ -224,9 +221,6 @@ impl LogDir {
         // After a crash, the checkpoints may still list logs that were deleted on purpose.
         let vanished = if had_clean_shutdown { checkpoints.vanished(&logs) } else { Vec::new() };
         let mut loaded = LoadLogsResult { logs, had_clean_shutdown, deleted, vanished };
-        if let Some(marker) = marker {
-            loaded.note_removed_segments(marker);
-        }
         self.settle_states(&mut loaded, params)?;
         self.correct_checkpoints(&mut loaded)?;
         remove_clean_shutdown_marker(&self.context.files, &self.path)?;
@@ -321,9 +315,9 @@ impl LogDir {
         loader.state_file = self.initial_state(topic_id, &line, cleaner_offset);
         let high_watermark = loader.high_watermark.unwrap_or(0);
         let flushed_high_watermark = if loader.had_clean_shutdown { high_watermark } else { 0 };
-        let durable_offset = loader.recovery_point.unwrap_or(0).max(flushed_high_watermark);
         let was_marked_clean = loader.had_clean_shutdown;
         let mut log = Box::new(loader.load(entries)?);
+        let durable_offset = log.flushed_end_at_start().max(flushed_high_watermark);
         match line {
             StateLine::Corrupt => assume_worst_state(&mut log),
             _ if self.written_by_kafka => {}
@@ -332,7 +326,9 @@ impl LogDir {
             StateLine::Absent { .. } if topic_id.is_none() => assume_worst_compaction(&mut log),
             StateLine::Absent { .. } | StateLine::Intact(_) => {}
         }
-        report_missing_end(&log, durable_offset);
+        if !is_future {
+            report_missing_end(&log, durable_offset, high_watermark);
+        }
         let damaged_from = if was_marked_clean && !loader.had_clean_shutdown {
             // Where gaps are allowed, recovery may have kept a batch with a wrong offset.
             Some(if log.is_never_compacted() { log.end_offset() } else { log.active_base_offset() })
@@ -345,10 +341,12 @@ impl LogDir {
         let has_mark = has_row && matches!(line, StateLine::Intact(_));
         let scanned_from = loader.recovery_point.max(has_mark.then(|| log.first_dirty_offset()));
         let scanned_from = scanned_from.filter(|_| !was_marked_clean && !loader.written_by_kafka);
+        let scanned_from = scanned_from.map(|offset| offset.max(log.flushed_end_at_start()));
         let gap = scanned_from.map_or(Ok(None), |offset| log.find_unflushed_gap(offset))?;
         // The next recovery would end the log at a gap that is not below its recovery point.
         let is_start_flushed = loader.recovery_point >= Some(log.first_base_offset());
         let damaged_from = log.lost_start().filter(|_| !is_start_flushed).or(gap).or(damaged_from);
+        let damaged_from = damaged_from.into_iter().chain(log.lost_from()).min();
         let committed_offset = high_watermark;
         // Segments that are lost may have had records that were never committed.
         let start_offset = log.lost_start().unwrap_or(Offset::MAX).min(log.start_offset());
@@ -389,6 +387,9 @@ impl LogDir {
         let mut file = StateFile::new(topic_id.unwrap_or(TopicId::NONE), stored);
         file.change(|state| {
             state.is_never_compacted &= !self.written_by_kafka && cleaner_offset.is_none();
+            if self.written_by_kafka || state.is_never_compacted != stored.is_never_compacted {
+                state.epochs_exact_from = None;
+            }
             // Kafka has deleted segments since the export, not evicted them.
             state.history.take_if(|_| self.written_by_kafka);
             state.first_dirty_offset = state.first_dirty_offset.min(first_dirty_offset);
@@ -521,11 +522,20 @@ pub(crate) fn list_partition_dirs(
 }
 
 /// A recovery that has cut the log has said so itself.
-fn report_missing_end(log: &Log, durable_offset: Offset) {
-    if log.end_offset() < durable_offset && !log.has_cut_torn_write() {
+fn report_missing_end(log: &Log, durable_offset: Offset, high_watermark: Offset) {
+    let from = log.end_offset();
+    if log.has_cut_torn_write() {
+        return;
+    }
+    if from < durable_offset {
         tracing::error!(
-            dir = %log.location().dir().display(), from = log.end_offset(), to = durable_offset,
+            dir = %log.location().dir().display(), from, to = durable_offset,
             "a log ends before records that were flushed; they are lost unless another replica or the bucket has them"
+        );
+    } else if from < high_watermark || log.lost_from() == Some(from) {
+        tracing::warn!(
+            dir = %log.location().dir().display(), from,
+            "a log lacks its last records, which were not flushed; they are lost unless another replica has them"
         );
     }
 }

@@ -12,10 +12,11 @@ use crate::formats::file_names::{
     CLEANED_SUFFIX, DELETED_SUFFIX, DELETION_MARK_PREFIX, EPOCH_CHECKPOINT, FileKind, SWAP_SUFFIX,
     TMP_SUFFIX, parse_segment_file, segment_file_name,
 };
+use crate::formats::segment_list::ListedSegment;
 use crate::optional_files::remove_if_exists;
 use crate::writing::set_aside::SetAsideSegment;
 use ottla_base::common::{CompactSort, IntoBTree, Offset};
-use ottla_base::env::{DirEntry, Files, OpenMode};
+use ottla_base::env::{Dir, DirEntry, Files, OpenMode};
 use ottla_protocol::batch::BatchHeader;
 
 /// The read-ahead size for batch headers.
@@ -24,33 +25,20 @@ const WINDOW_BYTES: usize = 64 << 10;
 /// The contents of a partition directory, ordered by offset.
 #[derive(Debug, Default)]
 pub(crate) struct PartitionDirListing {
-    pub segments: Vec<ListedSegment>,
+    pub segments: Vec<FoundSegment>,
     /// The offsets of the producer snapshots.
     pub snapshots: BTreeSet<Offset>,
     pub has_epoch_checkpoint: bool,
-    /// The broker has deleted the segments below this offset.
-    pub deletion_mark: Option<Offset>,
     pub set_aside: BTreeSet<SetAsideSegment>,
-    /// The lowest base offset of an index without a data file.
-    pub first_orphan: Option<Offset>,
-    /// The same after the first segment, among those that the broker was not deleting.
-    pub first_hole: Option<Offset>,
-    /// The lowest base offset of a segment that the broker itself was deleting, unless that does not explain an orphan.
-    first_deleted: Option<Offset>,
-}
-
-impl PartitionDirListing {
-    /// Whether the broker had begun to delete segments before the first.
-    pub fn was_deleting_start(&self) -> bool {
-        let first = self.segments.first().map(|segment| segment.base_offset);
-        self.first_deleted.is_some_and(|offset| Some(offset) < first)
-    }
+    /// The segments that the log should have.
+    pub segment_list: Vec<ListedSegment>,
 }
 
 /// A segment whose data file exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct ListedSegment {
+pub(crate) struct FoundSegment {
     pub base_offset: Offset,
+    pub size_bytes: u32,
     /// Both the offset index and the time index exist.
     pub is_indexed: bool,
 }
@@ -61,14 +49,11 @@ pub(crate) struct ListedSegment {
 /// [`DiskError`] if a file operation fails.
 pub(crate) fn clean_up_and_list(
     files: &Files,
-    dir: &Path,
+    partition_dir: &Dir,
     listed: Vec<DirEntry>,
     written_by_kafka: bool,
 ) -> Result<PartitionDirListing, DiskError> {
-    let deleted = listed.iter().filter(|entry| entry.name.ends_with(DELETED_SUFFIX));
-    let deleted: Vec<Offset> =
-        deleted.filter_map(|it| it.name.split('.').next()?.parse().ok()).collect();
-    let first_deleted = deleted.iter().copied().min();
+    let dir = partition_dir.path();
     let mut names = remove_obsolete_files(files, dir, listed, written_by_kafka)?;
     if names.iter().any(|name| name.ends_with(SWAP_SUFFIX)) {
         finish_swaps(files, dir, &mut names)?;
@@ -77,13 +62,10 @@ pub(crate) fn clean_up_and_list(
     let segment_files = Vec::from_iter(names.iter().filter_map(|name| parse_segment_file(name)));
     let has_epoch_checkpoint = names.iter().any(|name| name == EPOCH_CHECKPOINT);
     let set_aside = names.iter().filter_map(|name| SetAsideSegment::parse(name)).into_btree_set();
-    let mut listing = PartitionDirListing {
-        has_epoch_checkpoint,
-        deletion_mark: keep_last_deletion_mark(files, dir, &names)?,
-        set_aside,
-        first_deleted,
-        ..Default::default()
-    };
+    let mut segment_list = Vec::from_iter(names.iter().filter_map(|it| ListedSegment::parse(it)));
+    segment_list.compact_sort_by(Ord::cmp);
+    let mut listing =
+        PartitionDirListing { has_epoch_checkpoint, set_aside, segment_list, ..Default::default() };
     let newest_snapshot = segment_files.iter().rfind(|(_, kind)| *kind == FileKind::Snapshot);
     let newest_snapshot = newest_snapshot.map(|(base_offset, _)| *base_offset);
     for segment in segment_files.chunk_by(|a, b| a.0 == b.0) {
@@ -95,17 +77,9 @@ pub(crate) fn clean_up_and_list(
         }
         if has_data {
             let is_indexed = has(FileKind::OffsetIndex) && has(FileKind::TimeIndex);
-            listing.segments.push(ListedSegment { base_offset, is_indexed });
+            let size_bytes = read_segment_size(partition_dir, base_offset)?;
+            listing.segments.push(FoundSegment { base_offset, size_bytes, is_indexed });
             continue;
-        }
-        if has(FileKind::OffsetIndex) || has(FileKind::TimeIndex) {
-            listing.first_orphan.get_or_insert(base_offset);
-            match (deleted.contains(&base_offset), listing.segments.is_empty()) {
-                // The broker renames all files of a segment before it removes one.
-                (false, true) => listing.first_deleted = None,
-                (false, false) => _ = listing.first_hole.get_or_insert(base_offset),
-                (true, _) => {}
-            }
         }
         // Without a data file these are orphans. Only the newest snapshot is still useful.
         for &(_, kind) in segment {
@@ -117,19 +91,11 @@ pub(crate) fn clean_up_and_list(
     Ok(listing)
 }
 
-/// A write that has failed may have left a second mark.
-fn keep_last_deletion_mark(
-    files: &Files,
-    dir: &Path,
-    names: &[String],
-) -> Result<Option<Offset>, DiskError> {
-    let marks = names.iter().filter_map(|name| {
-        Some((name.strip_prefix(DELETION_MARK_PREFIX)?.parse::<Offset>().ok()?, name))
-    });
-    let mut marks = marks.into_btree_set();
-    let last = marks.pop_last();
-    marks.iter().try_for_each(|(_, name)| remove_if_exists(files, &dir.join(name)))?;
-    Ok(last.map(|(offset, _)| offset))
+fn read_segment_size(dir: &Dir, base_offset: Offset) -> Result<u32, DiskError> {
+    let name = segment_file_name(base_offset, FileKind::Log);
+    let path = || dir.path().join(&name);
+    let size_bytes = dir.file_size(&name).with_context("stat", path)?;
+    u32::try_from(size_bytes).map_err(|_| DiskError::corrupt(&path(), "larger than a segment"))
 }
 
 /// Removes temporary and deleted files and incomplete swaps. Returns the names of the other files.
@@ -152,14 +118,19 @@ fn remove_obsolete_files(
             false => cleaned.contains(&swap),
         })
     };
+    let is_obsolete = |name: &str| match ListedSegment::parse(name) {
+        // Kafka has deleted and compacted segments without a look at the list.
+        Some(_) => written_by_kafka,
+        None => {
+            [CLEANED_SUFFIX, DELETED_SUFFIX, TMP_SUFFIX].iter().any(|it| name.ends_with(it))
+                || name.starts_with(DELETION_MARK_PREFIX)
+        }
+    };
     let mut names = Vec::with_capacity(listed.len());
     // `.cleaned` files are removed last: they are the evidence that the swap had not begun.
     listed.compact_sort_by_key(|entry| entry.name.ends_with(CLEANED_SUFFIX));
     for entry in listed.into_iter().filter(|entry| !entry.is_dir) {
-        let is_obsolete = [CLEANED_SUFFIX, DELETED_SUFFIX, TMP_SUFFIX]
-            .iter()
-            .any(|suffix| entry.name.ends_with(suffix));
-        if is_obsolete || is_incomplete_swap(&entry.name) {
+        if is_obsolete(&entry.name) || is_incomplete_swap(&entry.name) {
             match remove_if_exists(files, &dir.join(&entry.name)) {
                 Err(error) if error.is_denied() && entry.name.ends_with(DELETED_SUFFIX) => {
                     tracing::warn!(%error, "a deleted segment's file stays until the next startup");

@@ -395,7 +395,7 @@ fn offset_gaps_in_an_imported_log_survive_every_later_recovery() {
         for offset in (0..60).step_by(3) {
             let mut sparse = ottla_protocol::batch::BatchBuilder::new(offset);
             sparse.push(NOW, None, Some(b"kept"), &[]);
-            log.append_copied(&sparse.build(), Reliance::NONE, NOW).unwrap();
+            log.append_copied(&sparse.build(), &Reliance::NONE.into(), NOW).unwrap();
         }
         disk.shut_down(dir, log);
         let checkpoint = disk.path.join("recovery-point-offset-checkpoint");
@@ -479,15 +479,15 @@ fn a_sealed_segment_that_has_lost_its_end_is_found_and_can_be_cut_away() {
     log.allow_gaps(Reliance::NONE).unwrap();
     let segment = log.segments()[1];
     let path = log.location().segment_path(segment.base_offset, FileKind::Log);
-    assert_eq!(log.find_cut_segment().unwrap(), None);
     let bytes = disk.files.read(&path).unwrap();
     let batch_bytes = bytes.len() / (segment.next_base_offset - segment.base_offset) as usize;
     disk.shut_down(dir, log);
 
-    for size in [0, 2 * batch_bytes, bytes.len() - 1] {
+    for size in [bytes.len() - 1, 2 * batch_bytes, 0] {
         disk.files.write(&path, &bytes[..size]).unwrap();
-        let (dir, log) = disk.reopen(Some(7));
-        assert_eq!(log.find_cut_segment().unwrap(), Some(segment.base_offset), "{size} bytes");
+        let (dir, mut log) = disk.reopen(Some(7));
+        assert_eq!(log.damaged_from(), Some(segment.base_offset), "{size} bytes");
+        log.set_damaged_from(None);
         disk.shut_down(dir, log);
     }
     disk.files.write(&path, &bytes[..batch_bytes + 1]).unwrap();
@@ -496,6 +496,6 @@ fn a_sealed_segment_that_has_lost_its_end_is_found_and_can_be_cut_away() {
     fill(&mut log, 30);
     disk.shut_down(dir, log);
     let (_dir, log) = disk.reopen(Some(7));
-    assert_eq!(log.find_cut_segment().unwrap(), None);
+    assert_eq!(log.damaged_from(), None);
     assert_eq!(contents(&log, 0).len() as Offset, segment.base_offset + 30);
 }

@@ -106,7 +106,7 @@ fn a_new_replica_learns_the_producers_and_aborts_of_a_leader_that_has_lost_its_s
         append(leader, &producer_batch(2, 0, 1, 1, true)).unwrap();
     });
     let batches = leader.read(4, 7, usize::MAX, true).unwrap().read().unwrap();
-    log.append_copied(&batches, Reliance::NONE, NOW).unwrap();
+    log.append_copied(&batches, &Reliance::NONE.into(), NOW).unwrap();
     let producers = |log: &Log| {
         let entries = log.producers().iter();
         Vec::from_iter(entries.map(|(id, it)| (id, it.last_sequence(), it.txn_first_offset)))
@@ -137,7 +137,7 @@ fn a_move_whose_first_batch_follows_a_gap_keeps_the_start() {
     let header = batch.patched_header(9, EPOCH, None);
     log.append_copied(
         &[&header, &batch.bytes[header.len()..]].concat().into(),
-        Reliance::NONE,
+        &Reliance::NONE.into(),
         NOW,
     )
     .unwrap();
@@ -170,7 +170,7 @@ fn a_gap_does_not_pass_for_the_last_batch_of_a_copy() {
     let header = batch.patched_header(9, LeaderEpoch(EPOCH.0 + 2), None);
     log.append_copied(
         &[&header, &batch.bytes[header.len()..]].concat().into(),
-        Reliance::NONE,
+        &Reliance::NONE.into(),
         NOW,
     )
     .unwrap();
@@ -179,16 +179,6 @@ fn a_gap_does_not_pass_for_the_last_batch_of_a_copy() {
     for (end_offset, step) in [(8, 0), (8, 1), (8, 2), (10, 1), (11, 2)] {
         assert!(!has(end_offset, step).unwrap(), "{end_offset} {step}");
     }
-}
-
-#[test]
-fn a_start_is_not_flushed_while_the_epochs_name_the_record_before_it() {
-    let (_disk, _dir, mut log) = tiered_log();
-    log.append_marker(&marker(1, 0, true, 0), None, 0, LeaderEpoch(EPOCH.0 + 1), NOW).unwrap();
-    log.advance_start_offset(6).unwrap();
-    log.flush().unwrap();
-    log.advance_start_offset(7).unwrap();
-    assert!(!log.has_flushed_start());
 }
 
 #[test]

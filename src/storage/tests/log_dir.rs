@@ -111,7 +111,6 @@ fn a_fresh_start_costs_two_fsyncs_and_a_warm_one_none() {
     }
     let stop = |dir: LogDir, logs: &mut Vec<LoadedLog>| {
         let plans: Vec<_> = logs.iter_mut().map(|entry| entry.log.close().unwrap()).collect();
-        logs.iter_mut().zip(&plans).for_each(|(entry, plan)| entry.log.complete_flush(plan));
         let rows: Vec<_> =
             logs.iter().map(|entry| entry.log.checkpoint_row(entry.partition.clone(), 0)).collect();
         dir.close_cleanly(&plans, &rows, 7).unwrap();

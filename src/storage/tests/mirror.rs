@@ -26,7 +26,10 @@ fn two_records(offset: Offset, change: fn(&mut BatchHeader)) -> Vec<u8> {
 
 /// Returns why the batches are refused.
 fn append(log: &mut Log, batches: &[u8]) -> Option<&'static str> {
-    match log.append_mirrored(&batches.to_vec().into(), LEADER_EPOCH, Reliance::NONE, NOW).err()? {
+    match log
+        .append_mirrored(&batches.to_vec().into(), LEADER_EPOCH, &Reliance::NONE.into(), NOW)
+        .err()?
+    {
         StorageError::Client(LogClientError::InvalidCopy { problem, .. }) => Some(problem),
         error => panic!("{error}"),
     }

@@ -3,6 +3,7 @@
 mod checkpoints;
 mod corruption;
 mod flushed;
+mod gap_epochs;
 mod history;
 mod log;
 mod log_dir;
@@ -12,6 +13,7 @@ mod model;
 mod producer_state;
 mod recovery;
 mod recovery_mark;
+mod segment_list;
 mod set_aside;
 mod shortage;
 mod state;

@@ -309,14 +309,15 @@ fn the_cleaners_gap_before_a_cut_is_no_damage_after_a_crash() {
     let first = disk.path.join("orders-0/00000000000000000000.log");
     let bytes = disk.files.read(&first).unwrap();
     disk.files.write(&first, &bytes[..bytes.len() / 5 * 4]).unwrap();
+    disk.remove_segment_list();
     let loaded = disk.load(&disk.open().unwrap(), None).logs.remove(0);
     assert_eq!((loaded.log.end_offset(), loaded.damaged_from), (7, None));
 }
 
 #[test]
-fn a_compacted_log_is_damaged_if_a_segment_above_its_recovery_point_has_lost_its_end() {
+fn a_compacted_log_is_damaged_if_a_sealed_segment_has_lost_its_end() {
     for (is_flushed, batches_kept, expected) in
-        [(false, 5, None), (false, 4, Some(0)), (false, 0, Some(0)), (true, 4, None)]
+        [(false, 5, None), (false, 4, Some(0)), (false, 0, Some(0)), (true, 4, Some(0))]
     {
         let disk = TestDisk::new(LogConfig { compacted: true, ..small_config() });
         let dir = disk.open().unwrap();
@@ -381,7 +382,7 @@ fn a_copy_of_a_compacted_log_is_damaged_if_it_loses_a_segments_end_before_its_fi
             }
             let mut builder = BatchBuilder::new(offset);
             builder.push(NOW, Some(b"key"), Some(b"value"), &[]);
-            log.append_replicated(&builder.build(), EPOCH, Reliance::NONE, NOW).unwrap();
+            log.append_replicated(&builder.build(), EPOCH, &Reliance::NONE.into(), NOW).unwrap();
         }
         drop((dir, log));
         disk.sim.kill();
@@ -403,7 +404,7 @@ fn a_log_is_damaged_if_a_segment_was_removed_after_a_clean_shutdown() {
         // removed  compacted  damaged from  corrupt segments
         (0,         true,      None,         &[][..]),
         (5,         true,      Some(5),      &[]),
-        (10,        true,      Some(5),      &[]),
+        (10,        true,      Some(10),     &[]),
         (15,        true,      None,         &[]),
         (5,         false,     None,         &[5]),
         (10,        false,     None,         &[5]),
@@ -430,7 +431,7 @@ fn a_log_is_damaged_if_a_segment_was_removed_after_a_clean_shutdown() {
         let dir = disk.open().unwrap();
         let mut loaded = disk.load(&dir, Some(7)).logs.remove(0);
         let lost_start = loaded.log.settle_lost_start(true, NOW);
-        let found = loaded.log.find_cut_segment().unwrap().or(lost_start).or(loaded.damaged_from);
+        let found = lost_start.or(loaded.damaged_from);
         assert_eq!(found, damaged_from, "segment {removed}");
         assert_eq!(loaded.log.corrupt_segments(), corrupt, "segment {removed}");
     }
@@ -445,7 +446,6 @@ fn the_loss_of_the_first_segment_commits_nothing() {
     log.roll(NOW).unwrap();
     fill(&mut log, 1);
     let plans = [log.close().unwrap()];
-    log.complete_flush(&plans[0]);
     dir.close_cleanly(&plans, &[log.checkpoint_row(partition(), 3)], 7).unwrap();
     drop((log, dir));
     disk.files.remove_file(&disk.path.join("orders-0/00000000000000000000.log")).unwrap();

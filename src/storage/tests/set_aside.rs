@@ -163,6 +163,7 @@ fn recovery_keeps_all_that_follows_a_corrupt_batch() {
             .unwrap();
         drop((dir, log));
         disk.sim.kill();
+        disk.remove_segment_list();
         let mut before = data_files(&disk, ".log");
         let batch_bytes = before[1].len() / 5;
         before[1][2 * batch_bytes - 1] ^= 1;

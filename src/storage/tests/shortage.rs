@@ -95,7 +95,9 @@ fn a_follower_whose_empty_log_is_half_restarted_goes_offline() {
     log.restart_at(2, NOW).unwrap();
     disk.run_out_of_descriptors(0);
     assert!(
-        log.append_replicated(&batches, EPOCH, Reliance::NONE, NOW).unwrap_err().fails_directory()
+        log.append_replicated(&batches, EPOCH, &Reliance::NONE.into(), NOW)
+            .unwrap_err()
+            .fails_directory()
     );
 }
 

@@ -35,7 +35,7 @@ fn damage_that_a_startup_finds_with_no_byte_free_is_known_to_the_next() {
     disk.files.remove_file(&disk.path.join(format!("orders-0/{:020}.log", 7))).unwrap();
     disk.sim.set_full(true);
     for broker_epoch in [7, 8] {
-        assert_eq!(disk.reopen(Some(broker_epoch)).1.damaged_from(), Some(0));
+        assert_eq!(disk.reopen(Some(broker_epoch)).1.damaged_from(), Some(7));
         disk.sim.crash(1);
     }
 }

@@ -4,12 +4,41 @@ use super::log::{BatchRun, Log, LogConfig};
 use crate::clean::Reliance;
 use crate::error::DiskError;
 use bytes::{Buf, Bytes};
-use ottla_base::common::LeaderEpoch;
+use ottla_base::common::{EpochStarts, LeaderEpoch, Offset};
 use ottla_protocol::batch::{self, BatchHeader, compute_crc, parse_txn_marker};
 
+/// What a source says about the gaps among its batches.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SourceGaps {
+    /// A compacted copy takes this on with the first gap.
+    pub reliance: Reliance,
+    pub epoch_starts: EpochStarts,
+}
+
+impl From<Reliance> for SourceGaps {
+    fn from(reliance: Reliance) -> Self {
+        Self { reliance, epoch_starts: EpochStarts::UNKNOWN }
+    }
+}
+
 impl Log {
+    /// What a copy that ends at `offset` needs to know of this log's gaps. It is nothing for one that
+    /// has reached the last leader epoch, and all that compaction has relied on.
+    #[inline]
+    pub fn gaps_from(&self, offset: Offset) -> SourceGaps {
+        let mut gaps = SourceGaps::default();
+        if self.reliance().until > offset {
+            gaps.reliance = self.reliance();
+        }
+        let may_cross_epochs = offset <= self.epochs.latest_start_offset().min(self.end_offset - 1);
+        if may_cross_epochs && !self.is_never_compacted() {
+            gaps.epoch_starts = self.epoch_starts_from(offset);
+        }
+        gaps
+    }
+
     /// Appends batches from another log unchanged, including offsets and leader epochs. A partial
-    /// batch at the end is ignored. With a gap, a compacted log takes on the `reliance` of its source.
+    /// batch at the end is ignored.
     ///
     /// # Errors
     /// [`DiskError`] on an I/O error, a wrong CRC, or a gap that would hide this log's corruption and
@@ -17,10 +46,10 @@ impl Log {
     pub fn append_copied(
         &mut self,
         batches: &Bytes,
-        reliance: Reliance,
+        gaps: &SourceGaps,
         now_ms: i64,
     ) -> Result<(), DiskError> {
-        self.append_batches(batches.clone(), LeaderEpoch(i32::MAX), reliance, now_ms)
+        self.append_batches(batches, LeaderEpoch(i32::MAX), gaps, now_ms)
     }
 
     /// Whether the log can start elsewhere without giving up a record.
@@ -76,10 +105,10 @@ impl Log {
         &mut self,
         batches: &Bytes,
         leader_epoch: LeaderEpoch,
-        reliance: Reliance,
+        gaps: &SourceGaps,
         now_ms: i64,
     ) -> Result<(), DiskError> {
-        let result = self.append_batches(batches.clone(), leader_epoch, reliance, now_ms);
+        let result = self.append_batches(batches, leader_epoch, gaps, now_ms);
         match &result {
             Ok(()) => self.dir.reserve.report_if_recovered(),
             Err(error) => self.dir.reserve.report_if_full(error),
@@ -89,9 +118,21 @@ impl Log {
 
     fn append_batches(
         &mut self,
+        batches: &Bytes,
+        epoch_max: LeaderEpoch,
+        gaps: &SourceGaps,
+        now_ms: i64,
+    ) -> Result<(), DiskError> {
+        let result = self.try_append_batches(batches.clone(), epoch_max, gaps, now_ms);
+        // The batch after a gap may have failed.
+        result.inspect_err(|_| self.epochs.truncate_from_end(self.end_offset))
+    }
+
+    fn try_append_batches(
+        &mut self,
         mut batches: Bytes,
         epoch_max: LeaderEpoch,
-        reliance: Reliance,
+        gaps: &SourceGaps,
         now_ms: i64,
     ) -> Result<(), DiskError> {
         if self.start_offset >= self.end_offset {
@@ -127,8 +168,9 @@ impl Log {
             }
             if has_gap {
                 self.check_before_gap()?;
-                self.allow_gaps(if config.compacted { reliance } else { Reliance::NONE })?;
-                self.guessed_epochs_end = header.next_offset();
+                self.allow_gaps(if config.compacted { gaps.reliance } else { Reliance::NONE })?;
+                let gap = self.end_offset..header.base_offset;
+                self.copy_gap_epochs(gap, header.leader_epoch, &gaps.epoch_starts)?;
             }
             self.roll_if_due(&config, &header, now_ms)?;
             let run = batches.split_to(self.run_bytes(header, &batches, &config, now_ms)?);
@@ -192,7 +234,12 @@ mod tests {
         let disk = TestDisk::new(config.clone());
         let mut log = disk.create(&disk.open().unwrap());
         let _ = responses.iter().try_for_each(|it| {
-            log.append_replicated(&it.clone().into(), LeaderEpoch(epoch), Reliance::NONE, NOW)
+            log.append_replicated(
+                &it.clone().into(),
+                LeaderEpoch(epoch),
+                &Reliance::NONE.into(),
+                NOW,
+            )
         });
         let read =
             |offset| log.read(offset, log.end_offset(), usize::MAX, true).unwrap().read().unwrap();
@@ -216,7 +263,8 @@ mod tests {
     fn a_copy_whose_first_records_are_compacted_away_keeps_its_start() {
         let disk = TestDisk::new(LogConfig::default());
         let mut log = disk.create(&disk.open().unwrap());
-        log.append_copied(&leader_batches()[3].clone().into(), Reliance::NONE, NOW).unwrap();
+        log.append_copied(&leader_batches()[3].clone().into(), &Reliance::NONE.into(), NOW)
+            .unwrap();
         assert_eq!(log.start_offset()..log.end_offset(), 0..4);
     }
 

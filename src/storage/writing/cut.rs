@@ -127,6 +127,23 @@ impl Log {
         Some(offset) <= self.epochs.last_deleted_offset()
     }
 
+    /// Where the last batch below `offset` ends. A gap before lost records is cut with them, because the
+    /// source may have records there: a log with batches at 2 and 9 that has to give up 9 ends at 3.
+    ///
+    /// # Errors
+    /// [`DiskError`] if a file operation fails.
+    pub fn end_after_cut(&self, offset: Offset) -> Result<Offset, DiskError> {
+        let local_start = self.local_start_offset();
+        if offset <= local_start || offset >= self.end_offset {
+            return Ok(offset);
+        }
+        match self.batches_end_below(offset) {
+            // The read that comes to those batches has them repaired.
+            Err(error) if error.is_corruption() => Ok(offset),
+            result => Ok(result?.max(local_start)),
+        }
+    }
+
     /// Where to cut for records that are damaged from `offset` on. Their segment goes as a whole, which
     /// needs no reading of it.
     pub fn refetch_offset(&self, offset: Offset) -> Offset {

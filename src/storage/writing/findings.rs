@@ -2,6 +2,9 @@
 //! that depends on which other copies there are.
 
 use super::log::Log;
+use crate::error::DiskError;
+use crate::formats::file_names::FileKind;
+use crate::startup::losses::Loss;
 use ottla_base::common::Offset;
 
 #[derive(Default)]
@@ -10,9 +13,12 @@ pub(super) struct StartupFindings {
     pub has_cut_torn_write: bool,
     pub gap_before_last_batch: Option<Offset>,
     pub lost_start: Option<Offset>,
-    pub recorded_start: Offset,
-    /// Where there were indexes without their segment.
-    pub first_hole: Option<Offset>,
+    /// See [`Log::lost_from`].
+    pub lost_from: Option<Offset>,
+    /// See [`Log::flushed_end_at_start`].
+    pub flushed_end: Offset,
+    /// The files have less than the list of segments says.
+    pub has_losses: bool,
 }
 
 impl Log {
@@ -21,8 +27,8 @@ impl Log {
         self.findings.follows_crash
     }
 
-    /// Whether the startup has cut bytes from the log's end. A checkpoint lags behind the flushes, so
-    /// they may have been durable records that have gone bad.
+    /// Whether the startup has cut bytes from the log's end. A power loss may have taken the note of
+    /// the last flush, so they may have been durable records that have gone bad.
     pub fn has_cut_torn_write(&self) -> bool {
         self.findings.has_cut_torn_write
     }
@@ -33,23 +39,38 @@ impl Log {
         self.findings.lost_start
     }
 
-    /// The records below this had been deleted on purpose before the startup. Unlike the start offset,
-    /// it does not rise if the first segments are lost.
-    pub(crate) fn recorded_start(&self) -> Offset {
-        self.findings.recorded_start.min(self.start_offset)
+    /// From where the log has to be fetched again, for what it lacks of its list of segments.
+    pub(crate) fn lost_from(&self) -> Option<Offset> {
+        self.findings.lost_from
     }
 
-    /// From where a compacted log may have lost whole segments before the startup. Its epochs and indexes
-    /// prove no loss, but are reason enough to ask a backup.
-    pub fn doubtful_from(&self) -> Option<Offset> {
-        if self.reliance().until == 0 {
-            None
-        } else if self.recorded_start() < self.start_offset - 1 {
-            // One offset less proves nothing: an emptied log notes the epoch of its last deleted record.
-            Some(self.recorded_start())
-        } else {
-            let sealed = self.start_offset..self.active_base_offset();
-            self.findings.first_hole.filter(|offset| sealed.contains(offset))
+    /// The records below this were flushed, by the recovery point or by the list of segments.
+    pub(crate) fn flushed_end_at_start(&self) -> Offset {
+        self.findings.flushed_end
+    }
+
+    pub(super) fn take_up_loss(&mut self, loss: Loss) {
+        let from = match loss {
+            Loss::Start(_) => None,
+            Loss::Inside(from) if from < self.active.base_offset() => self.take_up_hole(from),
+            // Recovery ends the log at a hole that it meets.
+            Loss::Inside(_) | Loss::End => Some(self.end_offset),
+        };
+        self.findings.lost_from = self.findings.lost_from.into_iter().chain(from).min();
+        self.findings.has_losses = true;
+    }
+
+    /// Returns `from`, unless a repair can fill the hole while the log serves the rest.
+    fn take_up_hole(&self, from: Offset) -> Option<Offset> {
+        let file = &self.sealed[self.sealed.partition_point(|it| it.next_base_offset <= from)].file;
+        let reason = format!("the segment with the offsets from {from} on is gone or too short");
+        let error = DiskError::corrupt(&file.path(FileKind::Log), reason);
+        // Without compaction, the gap shows just what is missing.
+        if self.is_never_compacted() {
+            file.report_corruption(&error);
+            return None;
         }
+        tracing::error!(%error, "a log has lost records");
+        Some(from)
     }
 }

@@ -10,8 +10,10 @@ use std::sync::Arc;
 use super::log::Log;
 use crate::error::{DiskError, IoContext};
 use crate::formats::file_names::{
-    EPOCH_CHECKPOINT, FileKind, LogLocation, PARTITION_METADATA, segment_file_name,
+    EPOCH_CHECKPOINT, FileKind, LogLocation, PARTITION_METADATA, PLANNED_EPOCH_CHECKPOINT,
+    segment_file_name,
 };
+use crate::formats::segment_list::{ListChange, ListedSegment};
 use crate::segments::segment_files::SegmentFiles;
 use ottla_base::common::{CompactSort, Offset};
 use ottla_base::env::{Disk, File, Files, OpenMode, SyncedVolume, Syncer, try_map_parallel};
@@ -40,6 +42,10 @@ pub struct FlushPlan {
     pub(crate) synced_until: Offset,
     /// After the plan has run, all records below this offset are durable.
     pub(crate) until: Offset,
+    /// What the plan syncs of the segment that was active.
+    flushed_active: Option<ListedSegment>,
+    /// Only the plan of a closed log has these. They follow the syncs of the files.
+    list_changes: Vec<ListChange>,
     truncation_count: u32,
     /// An estimate, from the mean size of the log's records.
     pub unflushed_bytes: u64,
@@ -138,6 +144,11 @@ pub fn run_flush_plans(syncer: &Syncer, plans: &[FlushPlan]) -> Result<(), DiskE
             let name = to.file_name().unwrap_or_default();
             plan.with_path(from, "rename", |from| files.rename(from, &from.with_file_name(name)))?;
         }
+        let Some(location) = &plan.location else { continue };
+        for change in &plan.list_changes {
+            // After an error, the list says less than it could until the next startup.
+            drop(change.write(files, &location.dir()));
+        }
     }
     let mut dirs: Vec<&PathBuf> = plans.iter().flat_map(|plan| &plan.dirs).collect();
     dirs.compact_sort_by(Ord::cmp);
@@ -173,6 +184,7 @@ impl Log {
         let needs_active = until > self.active.base_offset() || plan.segments.is_empty();
         if needs_active && until > self.durable_until() {
             plan.segments.push(self.active.file.clone());
+            plan.flushed_active = Some(self.active_as_flushed());
             self.take_recovery_mark();
         }
         if plan.segments.is_empty() && self.durability.unsynced_snapshots().is_empty() {
@@ -200,11 +212,10 @@ impl Log {
         if Some(&epochs) == self.checkpointed_epochs.as_ref() {
             return Ok(());
         }
-        let name = format!("{EPOCH_CHECKPOINT}.tmp");
-        let temporary = self.location.file_path(&name);
+        let temporary = self.location.file_path(PLANNED_EPOCH_CHECKPOINT);
         self.dir.files.write(&temporary, &epochs.encode()).context("write", &temporary)?;
-        plan.files.push(name.clone().into());
-        plan.renames.push((name.into(), EPOCH_CHECKPOINT.into()));
+        plan.files.push(PLANNED_EPOCH_CHECKPOINT.into());
+        plan.renames.push((PLANNED_EPOCH_CHECKPOINT.into(), EPOCH_CHECKPOINT.into()));
         plan.syncs_partition_dir = true;
         plan.replaces_epochs = true;
         self.checkpointed_epochs = Some(epochs);
@@ -216,10 +227,22 @@ impl Log {
         if plan.truncation_count != self.truncation_count() {
             return;
         }
+        self.note_flush(plan);
+        self.update_segment_list(plan.flushed_active);
+    }
+
+    /// Like [`Self::complete_flush`], before the last `plan` of a closed log has run. That is safe, since
+    /// the checkpoints are written only after it, and it changes the list of segments itself.
+    pub(super) fn complete_last_flush(&mut self, plan: &mut FlushPlan) {
+        self.note_flush(plan);
+        plan.list_changes = self.plan_list_changes(None);
+        plan.list_changes.iter().for_each(|change| self.note_list_change(*change));
+    }
+
+    fn note_flush(&mut self, plan: &FlushPlan) {
         self.durability.note_synced_records(plan.until.min(self.end_offset));
         self.durability.note_synced_segments(plan.synced_until.min(self.active.base_offset()));
         self.durability.note_synced_snapshots(&plan.snapshots);
-        self.remove_needless_deletion_mark();
     }
 
     /// Records that `plan` failed, so that the next plan repeats all of its work.

@@ -94,13 +94,7 @@ impl Log {
         self.store_state()
     }
 
-    /// Whether a flush has noted the log's start in its epochs. Until then, the startup of an ordinary
-    /// log would miss the evicted segments.
-    pub fn has_flushed_start(&self) -> bool {
-        self.has_flushed_epochs_from(self.start_offset)
-    }
-
-    /// Makes a tiered log without evicted records an ordinary one, after [`Log::has_flushed_start`].
+    /// Makes a tiered log without evicted records an ordinary one.
     pub fn forget_history(&mut self) -> Result<(), DiskError> {
         ottla_base::invariant!(!self.has_evicted_records(), "a log forgets its evicted records");
         self.set_history(None);
@@ -141,8 +135,8 @@ impl Log {
     pub fn continues(&self, end_offset: Offset, last_epoch: Option<LeaderEpoch>) -> bool {
         let has_epoch = match (self.epoch_for_offset(end_offset - 1), last_epoch) {
             (_, None) => true,
-            // Compaction may have taken an epoch's first batches before this replica fetched the rest.
-            (Some(own), Some(epoch)) if own < epoch && !self.is_never_compacted() => {
+            // The copy's last epoch may have begun in a gap of this log.
+            (Some(own), Some(epoch)) if own < epoch && end_offset <= self.epochs_exact_from() => {
                 self.last_epoch() >= last_epoch
             }
             (Some(own), Some(epoch)) => own == epoch,

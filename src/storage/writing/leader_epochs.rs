@@ -110,15 +110,6 @@ impl LeaderEpochs {
         self.last_deleted.map(|(_, offset)| offset)
     }
 
-    /// The start that a checkpoint shows for a log whose segments now begin at `first`.
-    pub(crate) fn noted_start(&self, first: Offset) -> Option<Offset> {
-        match self.entries() {
-            // A log that was emptied notes the epoch of its last deleted record.
-            [(_, offset)] if *offset == first - 1 => Some(first),
-            entries => entries.first().map(|entry| entry.1),
-        }
-    }
-
     pub(crate) fn encode(&self) -> Vec<u8> {
         checkpoint::encode(self.entries.iter().map(|(epoch, start)| format!("{epoch} {start}")))
     }

@@ -17,15 +17,16 @@ use super::producer_state::ProducerTable;
 use super::state::StateFile;
 use crate::error::{DiskError, IoContext};
 use crate::formats::clean_shutdown::remove_clean_shutdown_marker;
-use crate::formats::file_names::{EPOCH_CHECKPOINT, FileKind, LogLocation, segment_file_name};
+use crate::formats::file_names::{EPOCH_CHECKPOINT, FileKind, LogLocation};
 use crate::optional_files::read_entry;
 use crate::segments::batch_reader::{HeaderReader, find_batch, for_each_header};
 use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment::{ActiveSegment, SegmentIndexes};
 use crate::segments::segment_files::SegmentFiles;
+use crate::startup::losses::{self, Loss, Shutdown};
 use crate::startup::reindex::{ReindexedSegment, rebuild_indexes};
-use crate::startup::startup_cleanup::{ListedSegment, PartitionDirListing, clean_up_and_list};
-use ottla_base::common::Offset;
+use crate::startup::startup_cleanup::{FoundSegment, PartitionDirListing, clean_up_and_list};
+use ottla_base::common::{EpochStarts, Offset};
 use ottla_base::env::{Dir, DirEntry, OpenMode};
 
 /// The inputs for opening or creating one log.
@@ -70,54 +71,55 @@ impl LogLoader {
     }
 
     fn try_load(&self, entries: Vec<DirEntry>) -> Result<Log, DiskError> {
-        let dir = self.partition_dir.path();
-        let mut listing = clean_up_and_list(&self.dir.files, dir, entries, self.written_by_kafka)?;
-        let set_aside = std::mem::take(&mut listing.set_aside);
-        let Some(first) = listing.segments.first() else {
-            let mut log = self.create_log()?;
-            log.set_aside = set_aside;
-            log.deletion_mark = listing.deletion_mark;
-            return Ok(log);
+        let (files, dir) = (&self.dir.files, &self.partition_dir);
+        let mut listing = clean_up_and_list(files, dir, entries, self.written_by_kafka)?;
+        let losses = self.find_losses(&listing);
+        let first = listing.segments.first().map(|it| it.base_offset);
+        let mut log = match first {
+            Some(base_offset) => self.empty_log(base_offset),
+            None => self.create_log()?,
         };
-        let mut log = self.empty_log(first.base_offset);
-        log.set_aside = set_aside;
-        log.deletion_mark = listing.deletion_mark;
+        log.set_aside = std::mem::take(&mut listing.set_aside);
+        log.segment_list = std::mem::take(&mut listing.segment_list);
+        let listed_end = losses::flushed_end(&log.segment_list);
+        log.findings.flushed_end = listed_end.max(self.recovery_point.unwrap_or(0));
+        if let Some(first) = first {
+            log.findings.follows_crash = !self.had_clean_shutdown;
+            log.findings.lost_start = self.find_lost_start(first, &losses);
+            self.open_segments(&mut log, listing)?;
+        }
+        log.assume_inexact_epochs();
+        // Recovery may have cut flushed bytes that have gone bad.
+        let is_short = log.end_offset < listed_end;
+        for loss in losses.into_iter().chain(is_short.then_some(Loss::End)) {
+            log.take_up_loss(loss);
+        }
+        Ok(log)
+    }
+
+    fn open_segments(&self, log: &mut Log, listing: PartitionDirListing) -> Result<(), DiskError> {
+        let first = listing.segments[0].base_offset;
         let epochs =
             if listing.has_epoch_checkpoint { read_epochs(&self.partition_dir)? } else { None };
-        let has_epochs = epochs.as_ref().is_some_and(|it| self.are_complete(it, first.base_offset));
+        let has_epochs = epochs.as_ref().is_some_and(|it| self.are_complete(it, first));
         log.epochs = epochs.unwrap_or_default();
         log.checkpointed_epochs = Some(log.epochs.clone());
-        log.findings = StartupFindings {
-            follows_crash: !self.had_clean_shutdown,
-            has_cut_torn_write: false,
-            gap_before_last_batch: None,
-            lost_start: self.find_lost_start(&listing, &log.epochs),
-            recorded_start: self.find_recorded_start(&listing, &log.epochs),
-            first_hole: listing.first_hole,
-        };
-        let was_deleting = listing.was_deleting_start() || listing.deletion_mark.is_some();
         if self.had_clean_shutdown {
-            self.open_clean(&mut log, &listing, has_epochs)?;
+            self.open_clean(log, &listing, has_epochs)?;
         } else {
-            self.recover(&mut log, listing, has_epochs)?;
+            self.recover(log, listing, has_epochs)?;
         }
-        self.restore_start_offset(&mut log)?;
-        log.guessed_epochs_end = log.end_offset;
+        self.restore_start_offset(log)?;
         log.drop_txns_of_unknown_origin(self.now_ms)?;
         log.assert_invariants();
         // A crash may have taken the segment that followed a snapshot's last.
         if self.dir.has_snapshots && log.end_offset > 0 {
             log.active.file.unshare()?;
         }
-        // Once the epochs show the deletion, the next startup can tell a later loss from it.
-        if was_deleting && self.is_never_compacted() && !self.had_clean_shutdown {
-            log.flush().or_else(|error| if error.is_transient() { Ok(()) } else { Err(error) })?;
-        }
-        log.remove_needless_deletion_mark();
         log.active.write_full_index_chunks(&self.dir.files);
         // A node loads thousands of logs at once, and few of them are used right away.
         log.active.file.close();
-        Ok(log)
+        Ok(())
     }
 
     /// The higher of the start in the checkpoint and that in a tiered log's state.
@@ -133,31 +135,25 @@ impl LogLoader {
             || epochs.entries().first().is_none_or(|it| it.1 <= start)
     }
 
-    /// See [`Log::recorded_start`].
-    fn find_recorded_start(&self, listing: &PartitionDirListing, epochs: &LeaderEpochs) -> Offset {
-        let first = listing.segments[0].base_offset;
-        let is_deleting = !self.had_clean_shutdown && listing.was_deleting_start();
-        let noted = if is_deleting { Some(first) } else { epochs.entries().first().map(|it| it.1) };
-        noted.max(listing.deletion_mark).unwrap_or(0).max(self.stored_start())
+    /// The records below this were deleted or evicted.
+    fn stored_local_start(&self) -> Offset {
+        self.state_file.state().history.map_or(0, |it| it.end_offset).max(self.stored_start())
     }
 
-    /// Where the log began, if its first segments are gone and the broker was not deleting them.
-    fn find_lost_start(
-        &self,
-        listing: &PartitionDirListing,
-        epochs: &LeaderEpochs,
-    ) -> Option<Offset> {
-        let first = listing.segments.first()?.base_offset;
-        if let Some(history) = self.state_file.state().history {
-            let start = history.end_offset.max(self.stored_start());
-            return (start < first).then_some(start);
+    fn find_losses(&self, listing: &PartitionDirListing) -> Vec<Loss> {
+        let shutdown = if self.had_clean_shutdown { Shutdown::Clean } else { Shutdown::Crash };
+        let PartitionDirListing { segment_list, segments, .. } = listing;
+        losses::find_losses(segment_list, segments, self.stored_local_start(), shutdown)
+    }
+
+    /// Where the log began, if the segments before the one at `first` are lost.
+    fn find_lost_start(&self, first: Offset, losses: &[Loss]) -> Option<Offset> {
+        // A tiered log has stored where its segments begin, even if it has no list.
+        if self.state_file.state().history.is_some() {
+            return Some(self.stored_local_start()).filter(|start| *start < first);
         }
-        // Any other log may be from Kafka or an earlier release, whose epochs can lag.
-        let noted = if self.is_never_compacted() { epochs.noted_start(first) } else { None };
-        let start = noted.into_iter().chain(listing.first_orphan).min()?.max(self.start_offset);
-        let start = start.max(listing.deletion_mark.unwrap_or(0));
-        let was_deleting = !self.had_clean_shutdown && listing.was_deleting_start();
-        (start < first && !was_deleting && !self.written_by_kafka).then_some(start)
+        let Loss::Start(from) = losses.first()? else { return None };
+        Some(*from)
     }
 
     /// Opens all segments after a clean shutdown. `has_epochs` says whether the leader epochs were
@@ -170,7 +166,7 @@ impl LogLoader {
     ) -> Result<(), DiskError> {
         let sealed_count = listing.segments.len() - 1;
         self.open_durable_segments(log, listing, sealed_count)?;
-        self.open_active(log, listing.segments[sealed_count].base_offset, &listing.snapshots)?;
+        self.open_active(log, listing.segments[sealed_count], &listing.snapshots)?;
         if !has_epochs {
             rebuild_epochs(log)?;
         }
@@ -221,14 +217,13 @@ impl LogLoader {
             producers: ProducerTable::new(base_offset),
             epochs: LeaderEpochs::default(),
             checkpointed_epochs: Some(LeaderEpochs::default()),
-            guessed_epochs_end: base_offset,
-            deletion_mark: None,
+            segment_list: Vec::new(),
             start_offset: base_offset,
             end_offset: base_offset,
             durability: Durability::new(base_offset, self.had_clean_shutdown),
             trusted_end: self.recovery_point.unwrap_or(0),
             verified_from: base_offset,
-            findings: StartupFindings { recorded_start: self.stored_start(), ..Default::default() },
+            findings: StartupFindings::default(),
             set_aside: BTreeSet::new(),
             state_file: self.state_file,
             unfinished_cuts: 0,
@@ -240,13 +235,6 @@ impl LogLoader {
     pub(super) fn segment_files(&self, base_offset: Offset) -> Arc<SegmentFiles> {
         let cache = self.dir.fd_cache.clone();
         SegmentFiles::new(self.dir.files.clone(), self.location.clone(), base_offset, cache)
-    }
-
-    pub(super) fn segment_size(&self, base_offset: Offset) -> Result<u32, DiskError> {
-        let name = segment_file_name(base_offset, FileKind::Log);
-        let path = || self.location.file_path(&name);
-        let size_bytes = self.partition_dir.file_size(&name).with_context("stat", path)?;
-        u32::try_from(size_bytes).map_err(|_| DiskError::corrupt(&path(), "larger than a segment"))
     }
 
     pub(super) fn is_never_compacted(&self) -> bool {
@@ -261,12 +249,11 @@ impl LogLoader {
     fn open_sealed(
         &self,
         log: &mut Log,
-        segment: ListedSegment,
+        segment: FoundSegment,
         next_base_offset: Offset,
         snapshots: &BTreeSet<Offset>,
     ) -> Result<(), DiskError> {
-        let file = self.segment_files(segment.base_offset);
-        let size_bytes = self.segment_size(file.base_offset)?;
+        let (file, size_bytes) = (self.segment_files(segment.base_offset), segment.size_bytes);
         if !segment.is_indexed {
             let mut rebuilt = self.reindex(log, &file, size_bytes, snapshots)?.segment;
             rebuilt.size_bytes = size_bytes;
@@ -301,11 +288,11 @@ impl LogLoader {
     fn open_active(
         &self,
         log: &mut Log,
-        base_offset: Offset,
+        segment: FoundSegment,
         snapshots: &BTreeSet<Offset>,
     ) -> Result<(), DiskError> {
+        let FoundSegment { base_offset, size_bytes, .. } = segment;
         let file = self.segment_files(base_offset);
-        let size_bytes = self.segment_size(file.base_offset)?;
         let jitter_ms = log.random_jitter_ms();
         log.end_offset = base_offset;
         if size_bytes == 0 {
@@ -413,19 +400,24 @@ fn read_epochs(dir: &Dir) -> Result<Option<LeaderEpochs>, DiskError> {
     Ok(epochs.ok())
 }
 
-/// Derives the leader epochs from the batch headers of all segments loaded so far.
-pub(super) fn rebuild_epochs(log: &mut Log) -> Result<(), DiskError> {
+/// Derives the leader epochs from the batch headers of all segments loaded so far. Returns where their
+/// batches end.
+pub(super) fn rebuild_epochs(log: &mut Log) -> Result<Offset, DiskError> {
+    let mut end_offset = log.first_base_offset();
     let sealed = log.sealed.iter().map(|s| (s.file.clone(), s.size_bytes));
     let active = (log.active.file.clone(), log.active.size_bytes);
     let segments: Vec<_> =
         sealed.chain([active]).filter(|(_, size_bytes)| *size_bytes > 0).collect();
     for (file, size_bytes) in segments {
         for_each_header(&file, size_bytes, |_, header| {
+            let gap = end_offset..header.base_offset;
+            log.assign_gap_epochs(gap, header.leader_epoch, &EpochStarts::UNKNOWN);
             log.epochs.assign(header.leader_epoch, header.base_offset);
+            end_offset = header.next_offset();
             Ok(())
         })?;
     }
-    Ok(())
+    Ok(end_offset)
 }
 
 /// Checks the last entry of the time index, which has no checksum, against its batch.

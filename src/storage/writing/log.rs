@@ -21,6 +21,7 @@ use crate::directory::disk_reserve::DiskReserve;
 use crate::error::{DiskError, IoContext, LogClientError, StorageError};
 use crate::formats::file_names::{FileKind, LogLocation};
 use crate::formats::producer_snapshot;
+use crate::formats::segment_list::ListedSegment;
 use crate::segments::fd_cache::FdCache;
 use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment::{ActiveSegment, BatchBounds, SEGMENT_BYTES_MAX};
@@ -111,9 +112,8 @@ pub struct Log {
     pub(super) epochs: LeaderEpochs,
     /// The content of the leader epoch checkpoint. It is unknown after a replacement has failed.
     pub(super) checkpointed_epochs: Option<LeaderEpochs>,
-    /// See [`Log::is_epoch_start_exact`].
-    pub(super) guessed_epochs_end: Offset,
-    pub(super) deletion_mark: Option<Offset>,
+    /// The entries that are in the log's directory, in order.
+    pub(super) segment_list: Vec<ListedSegment>,
     pub(super) start_offset: Offset,
     pub(super) end_offset: Offset,
     pub(super) findings: StartupFindings,
@@ -200,12 +200,6 @@ impl Log {
     /// See [`LeaderEpochs::end_offset_for`].
     pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         self.epochs.end_offset_for(epoch, self.end_offset)
-    }
-
-    /// Whether an epoch that begins at `offset` cannot have begun earlier. A log that copies a gap takes
-    /// the next batch for the first of its epoch, and after a restart nothing tells whether it has.
-    pub fn is_epoch_start_exact(&self, offset: Offset) -> bool {
-        offset >= self.guessed_epochs_end
     }
 
     /// Starts a new leader epoch at the log end offset.
@@ -482,6 +476,7 @@ impl Log {
     pub(super) fn begin_next_segment(&mut self, now_ms: i64) -> Result<(), DiskError> {
         let next = self.create_segment(self.end_offset, now_ms)?;
         let old = std::mem::replace(&mut self.active, next);
+        self.list_rolled_segments(old.base_offset());
         let sealed = SealedSegment::new(old.file, old.size_bytes, self.end_offset)
             .with_max_timestamp(old.max_timestamp);
         Arc::make_mut(&mut self.sealed).push(Arc::new(sealed));
@@ -550,6 +545,7 @@ impl Log {
         if completed {
             plan.files.extend(self.active.file.index_file_names());
         }
+        self.complete_last_flush(&mut plan);
         Ok(plan)
     }
 

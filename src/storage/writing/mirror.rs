@@ -7,9 +7,9 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
+use super::copy::SourceGaps;
 use super::log::Log;
 use super::producer_state::{NO_COORDINATOR_EPOCH, VerificationEntry};
-use crate::clean::Reliance;
 use crate::error::{DiskError, LogClientError, StorageError};
 use crate::reading::view::LogView;
 use crate::segments::batch_reader::HeaderReader;
@@ -41,13 +41,13 @@ impl Log {
         &mut self,
         batches: &Bytes,
         leader_epoch: LeaderEpoch,
-        reliance: Reliance,
+        gaps: &SourceGaps,
         now_ms: i64,
     ) -> Result<(), StorageError> {
         self.check_mirrored(batches, leader_epoch)?;
         self.dir.reserve.charge(batches.len(), || self.location.dir())?;
         let start_offset = self.start_offset;
-        let result = self.append_replicated(batches, leader_epoch, reliance, now_ms);
+        let result = self.append_replicated(batches, leader_epoch, gaps, now_ms);
         // The lower epochs of the batches have displaced the leader's entry.
         self.assign_epoch(leader_epoch);
         // The first batch of a log may begin before its start.
@@ -128,7 +128,7 @@ impl Log {
     ///
     /// # Errors
     /// [`DiskError`] if the headers near `offset` cannot be read.
-    pub fn batches_end_below(&self, offset: Offset) -> Result<Offset, DiskError> {
+    pub(crate) fn batches_end_below(&self, offset: Offset) -> Result<Offset, DiskError> {
         if self.is_never_compacted() {
             return Ok(offset);
         }

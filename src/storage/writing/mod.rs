@@ -1,8 +1,8 @@
 //! Changing a log. `log` appends and rolls, with `producer_state`, `leader_epochs` and
-//! `preallocation`, and `copy` appends another log's batches, for `mirror` too. `flush` makes them
-//! durable, and `durability` knows what is left to sync.
-//! `cut` is the way to take records from a log's end. `truncation` does that and deletes at the start,
-//! which `deletion_mark` tells the next startup.
+//! `preallocation`, and `copy` appends another log's batches, for `mirror` too, with the leader
+//! epochs of `gap_epochs`. `flush` makes them durable, and `durability` knows what is left to sync.
+//! `segment_list` tells the next startup which segments to expect.
+//! `cut` is the way to take records from a log's end. `truncation` does that and deletes at the start.
 //! `set_aside` keeps what is cut, and `cut_reader` reads it again. `state` stores
 //! what the segments do not show. `history` evicts segments that the bucket has, and `local_base` lets a
 //! new replica begin after them.
@@ -16,10 +16,10 @@
 pub(crate) mod copy;
 pub(crate) mod cut;
 mod cut_reader;
-mod deletion_mark;
 mod durability;
 mod findings;
 pub(crate) mod flush;
+mod gap_epochs;
 pub(crate) mod history;
 mod invariants;
 pub(crate) mod leader_epochs;
@@ -33,6 +33,7 @@ mod producer_replay;
 pub(crate) mod producer_state;
 mod recovery;
 mod recovery_mark;
+mod segment_list;
 pub(crate) mod set_aside;
 mod splice;
 pub(crate) mod state;

@@ -2,8 +2,8 @@
 //!
 //! The log is truncated at the first batch that is incomplete or has a wrong CRC. Indexes, producer
 //! state and leader epochs are rebuilt from the batches before it, which keep their offsets.
-//! What follows is set aside, since a flipped bit looks like a torn write. But no write is torn below
-//! the recovery point, so a corrupt batch there stays in the log, as it would after a clean shutdown.
+//! What follows is set aside, since a flipped bit looks like a torn write. But no write is torn once
+//! it is flushed, so a corrupt batch there stays in the log, as it would after a clean shutdown.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,8 +21,8 @@ use crate::segments::batch_reader::{RecoveryReader, ValidBatch};
 use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment::{ActiveSegment, BatchBounds};
 use crate::startup::foreign_records;
-use crate::startup::startup_cleanup::PartitionDirListing;
-use ottla_base::common::Offset;
+use crate::startup::startup_cleanup::{FoundSegment, PartitionDirListing};
+use ottla_base::common::{EpochStarts, Offset};
 use ottla_base::env::File;
 use ottla_base::reached;
 use ottla_protocol::batch::parse_txn_marker;
@@ -40,6 +40,14 @@ enum SegmentTail {
     Stray,
 }
 
+/// What a scan needs for the leader epochs that begin in gaps.
+struct GapEpochs {
+    /// A cut may have outdated the checkpoint, but not where the log has got a gap since.
+    checkpointed: EpochStarts,
+    /// Where the last batch so far ends. A gap may reach across segments.
+    batches_end: Offset,
+}
+
 impl LogLoader {
     /// Opens the segments below the recovery point, and scans the one that contains it and all
     /// later ones. `has_epochs` says whether the leader epochs were loaded from their checkpoint.
@@ -55,33 +63,30 @@ impl LogLoader {
             .partition_point(|segment| segment.base_offset <= recovery_point)
             .saturating_sub(1);
         self.open_durable_segments(log, &listing, durable_count)?;
-        if !has_epochs {
-            rebuild_epochs(log)?;
-        }
-        let base_offsets: Vec<Offset> =
-            segments[durable_count..].iter().map(|segment| segment.base_offset).collect();
+        let scanned = &segments[durable_count..];
+        let exact_from = self.state_file.state().epochs_exact_from.filter(|_| has_epochs);
+        let mut gaps = GapEpochs {
+            checkpointed: exact_from
+                .map_or(EpochStarts::UNKNOWN, |from| EpochStarts::new(log.epochs.entries(), from)),
+            batches_end: if has_epochs { scanned[0].base_offset } else { rebuild_epochs(log)? },
+        };
         log.durability.begin_recovery(recovery_point);
-        self.scan_segments(log, &base_offsets, listing.snapshots, has_epochs)?;
-        // The startup that has made such a cut may have ended before it could act on it.
-        let source_cut_ms = self.state_file.state().source_cut_ms;
-        log.findings.has_cut_torn_write |= log.set_aside.iter().any(|it| {
-            let is_deliberate = it.label.time_ms().is_some_and(|ms| Some(ms) <= source_cut_ms);
-            it.base_offset >= log.end_offset && !is_deliberate
-        });
+        self.scan_segments(log, scanned, listing.snapshots, has_epochs, &mut gaps)?;
         log.durability.complete_recovery(log.end_offset);
         Ok(())
     }
 
-    /// Scans the segments at `base_offsets` and truncates the log at the first invalid batch.
+    /// Scans `segments` and truncates the log at the first invalid batch.
     fn scan_segments(
         &self,
         log: &mut Log,
-        base_offsets: &[Offset],
+        segments: &[FoundSegment],
         mut snapshots: BTreeSet<Offset>,
         has_epochs: bool,
+        gaps: &mut GapEpochs,
     ) -> Result<(), DiskError> {
         let files = &self.dir.files;
-        let first = base_offsets[0];
+        let first = segments[0].base_offset;
         log.end_offset = log.end_offset.max(first);
         for offset in snapshots.split_off(&(first + 1)) {
             let path = self.location.segment_path(offset, FileKind::Snapshot);
@@ -89,24 +94,27 @@ impl LogLoader {
         }
         let file = self.segment_files(first);
         let is_marked = has_epochs && self.skip_to_recovery_mark(log, &file)?;
-        if !is_marked {
+        if is_marked {
+            gaps.batches_end = log.end_offset;
+        } else {
             log.verified_from = first;
             log.epochs.truncate_from_end(first);
             rebuild_producers(log, &self.partition_dir, &snapshots)?;
         }
-        for (index, base_offset) in base_offsets.iter().enumerate() {
+        for (index, segment) in segments.iter().enumerate() {
             if index > 0 || !is_marked {
-                let file = self.segment_files(*base_offset);
+                let file = self.segment_files(segment.base_offset);
                 log.active = ActiveSegment::empty(file, self.now_ms, log.random_jitter_ms());
             }
-            let tail = self.recover_active(log)?;
-            let Some(next) = base_offsets.get(index + 1).copied() else { break };
+            let tail = self.recover_active(log, gaps)?;
+            let later = &segments[index + 1..];
+            let Some(next) = later.first().map(|it| it.base_offset) else { break };
             if tail != SegmentTail::Empty
                 || next < log.end_offset
-                || self.is_torn(log.end_offset, &base_offsets[index + 1..])?
+                || self.is_torn(log.end_offset, later)
             {
-                for later in base_offsets[index + 1..].iter().rev() {
-                    self.discard_segment(log, *later, tail)?;
+                for segment in later.iter().rev() {
+                    self.discard_segment(log, *segment, tail)?;
                 }
                 let dir = self.location.dir();
                 return files.sync_dir(&dir).context("sync", &dir);
@@ -117,7 +125,11 @@ impl LogLoader {
     }
 
     /// Scans what follows the known part of the active segment, and truncates it to its valid batches.
-    fn recover_active(&self, log: &mut Log) -> Result<SegmentTail, DiskError> {
+    fn recover_active(
+        &self,
+        log: &mut Log,
+        gaps: &mut GapEpochs,
+    ) -> Result<SegmentTail, DiskError> {
         let file = log.active.file.clone();
         // No CRC covers a batch's offset, but without compaction any gap gives a wrong one away.
         // A mirror may get gaps at any time, from a source that was compacted in the past.
@@ -127,9 +139,9 @@ impl LogLoader {
         };
         let mut batches = RecoveryReader::new(&self.dir, &file, log.end_offset, contiguous_from)?
             .starting_at(log.active.size_bytes);
-        self.index_batches(log, &mut batches)?;
+        self.index_batches(log, &mut batches, gaps)?;
         while self.keep_flushed_corruption(log, &mut batches)? {
-            self.index_batches(log, &mut batches)?;
+            self.index_batches(log, &mut batches, gaps)?;
         }
         let valid_bytes = u64::from(log.active.size_bytes).min(batches.file_bytes());
         if valid_bytes == batches.file_bytes() {
@@ -157,7 +169,12 @@ impl LogLoader {
     }
 
     /// Makes the valid batches that come next a part of the log.
-    fn index_batches(&self, log: &mut Log, batches: &mut RecoveryReader) -> Result<(), DiskError> {
+    fn index_batches(
+        &self,
+        log: &mut Log,
+        batches: &mut RecoveryReader,
+        gaps: &mut GapEpochs,
+    ) -> Result<(), DiskError> {
         let interval_bytes = self.index_interval_bytes();
         let uncleaned_from = self.uncleaned_from().filter(|_| log.copy_id().is_none());
         while let Some(ValidBatch { header, bytes }) = batches.next()? {
@@ -170,7 +187,10 @@ impl LogLoader {
                 report_falling_epoch(log, header.base_offset);
                 log.epochs.assign(header.leader_epoch, log.epochs.latest_start_offset());
             }
+            let gap = gaps.batches_end..header.base_offset;
+            log.assign_gap_epochs(gap, header.leader_epoch, &gaps.checkpointed);
             log.epochs.assign(header.leader_epoch, header.base_offset);
+            gaps.batches_end = header.next_offset();
             // A recovery point can lie inside a batch, where no high watermark may stop. Batches
             // are flushed whole.
             if (header.base_offset + 1..header.next_offset()).contains(&log.durable_until()) {
@@ -198,10 +218,11 @@ impl LogLoader {
         batches: &mut RecoveryReader,
     ) -> Result<bool, DiskError> {
         let (offset, byte) = (log.end_offset, log.active.size_bytes);
-        let Some(recovery_point) = self.recovery_point.filter(|it| offset < *it) else {
+        let flushed_end = log.findings.flushed_end;
+        if offset >= flushed_end {
             return Ok(false);
-        };
-        let Some(skipped) = batches.skip_corruption(recovery_point)? else { return Ok(false) };
+        }
+        let Some(skipped) = batches.skip_corruption(flushed_end)? else { return Ok(false) };
         // Without its marker, a transaction would get the outcome of its producer's next one.
         let may_have_marker = skipped.header.is_none_or(|it| it.size_bytes() == MARKER_BYTES);
         if may_have_marker && log.producers.with_open_txns().next().is_some() {
@@ -234,19 +255,10 @@ impl LogLoader {
     /// Returns whether a gap between `end_offset` and the `later` segments was caused by a crash.
     /// It was if offsets must be contiguous there, if no cleaner has come that far, or if all later
     /// segments are empty: compaction empties segments too, but never the last one.
-    fn is_torn(&self, end_offset: Offset, later: &[Offset]) -> Result<bool, DiskError> {
-        if later[0] <= end_offset {
-            return Ok(false);
-        }
-        if self.gapless_from().is_some_and(|from| end_offset >= from) {
-            return Ok(true);
-        }
-        for base_offset in later {
-            if self.segment_size(*base_offset)? > 0 {
-                return Ok(false);
-            }
-        }
-        Ok(true)
+    fn is_torn(&self, end_offset: Offset, later: &[FoundSegment]) -> bool {
+        later[0].base_offset > end_offset
+            && (self.gapless_from().is_some_and(|from| end_offset >= from)
+                || later.iter().all(|it| it.size_bytes == 0))
     }
 
     /// From where the log has no gap, compacted or not, if that is known.
@@ -269,13 +281,15 @@ impl LogLoader {
     fn discard_segment(
         &self,
         log: &mut Log,
-        base_offset: Offset,
+        found: FoundSegment,
         tail: SegmentTail,
     ) -> Result<(), DiskError> {
+        let FoundSegment { base_offset, size_bytes, .. } = found;
+        log.unlist_if_unflushed(base_offset)?;
         let files = &self.dir.files;
         let segment = self.segment_files(base_offset);
         let path = segment.path(FileKind::Log);
-        if self.segment_size(segment.base_offset)? == 0 {
+        if size_bytes == 0 {
             return segment.delete_now();
         }
         log.findings.has_cut_torn_write = true;
@@ -303,7 +317,7 @@ impl LogLoader {
     ) -> Result<CutLabel, DiskError> {
         let (segment, offset) = (log.active.file.clone(), log.end_offset);
         let path = segment.path(FileKind::Log);
-        let was_flushed = self.recovery_point.is_some_and(|durable| offset < durable);
+        let was_flushed = offset < log.findings.flushed_end;
         let time_ms = log.new_cut_time(self.now_ms);
         let label = match was_flushed || self.high_watermark.is_some_and(|it| offset < it) {
             true => CutLabel::Committed { time_ms },

@@ -139,6 +139,7 @@ impl Log {
         label: Option<CutLabel>,
         now_ms: i64,
     ) -> Result<(), DiskError> {
+        self.unlist_segments(offset..)?;
         self.release_preallocation();
         self.begin_cut();
         // The newest goes first, so that a crash leaves a log without a hole.

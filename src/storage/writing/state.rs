@@ -49,7 +49,10 @@ impl Log {
     /// For a log that has never had a record. Without a topic id, [`Self::set_topic_id`] stores this.
     pub(crate) fn note_never_compacted(&mut self) {
         assert_eq!(self.end_offset, 0, "only an empty log is known to have no gap");
-        self.state_file.change(|state| state.is_never_compacted = true);
+        self.state_file.change(|state| {
+            state.is_never_compacted = true;
+            state.epochs_exact_from = Some(0);
+        });
         self.state_file.is_stored |= self.state_file.topic_id == TopicId::NONE;
     }
 
@@ -90,6 +93,20 @@ impl Log {
         if !is_known && !self.is_never_compacted() && may_be_compacted {
             self.set_reliance(Reliance::assumed(committed_end.max(self.first_dirty_offset())));
         }
+    }
+
+    /// For a log of Kafka or of an earlier format. This needs no write, since the next startup would
+    /// only assume more.
+    pub(super) fn assume_inexact_epochs(&mut self) {
+        let offset = if self.is_never_compacted() { 0 } else { self.end_offset };
+        self.state_file.state.epochs_exact_from.get_or_insert(offset);
+    }
+
+    /// Call this after a cut has taken the records from `offset` on.
+    pub(super) fn lower_epochs_exact_from(&mut self, offset: Offset) {
+        self.state_file.change(|state| {
+            state.epochs_exact_from = state.epochs_exact_from.map(|it| it.min(offset));
+        });
     }
 
     /// Call this before a gap is made in favour of `reliance`. After an error, none may be made.

@@ -143,7 +143,6 @@ impl Log {
         reached!("deletion of segments");
         self.sync_snapshots(count)?;
         let first = self.sealed.get(count).map_or(self.active.base_offset(), |it| it.base_offset());
-        self.write_deletion_mark(first)?;
         self.raise_start_offset(first);
         self.store_history()?;
         self.remove_first_segments(count)
@@ -153,6 +152,7 @@ impl Log {
         &mut self,
         count: usize,
     ) -> Result<DeletedSegments, DiskError> {
+        self.unlist_segments(..self.sealed[count - 1].next_base_offset)?;
         let result = self.sealed[..count].iter().try_for_each(|segment| {
             segment.file.mark_deleted()?;
             segment.file.mark_snapshot_deleted()
@@ -233,17 +233,14 @@ impl Log {
         }
         self.store_cut(offset)?;
         self.unshare_segment_at(offset)?;
+        self.unlist_segments(offset..)?;
         self.preallocation = None;
         self.begin_cut();
         while self.active.base_offset() > offset {
             self.active.file.delete_now()?;
             self.reopen_last_sealed(offset, now_ms)?;
         }
-        // Later segments that came back after a power loss would follow a hole.
-        if self.durability.is_dir_unsynced() {
-            self.sync_dir()?;
-        }
-        let active = &mut self.active;
+        let active = &self.active;
         let from = active.position_before(offset);
         let mut position = 0;
         self.end_offset = offset;
@@ -253,11 +250,17 @@ impl Log {
             self.end_offset = batch.map_or(offset, |batch| batch.header.base_offset.min(offset));
             position = batch.map_or(active.size_bytes, |batch| batch.position);
         }
-        active.truncate(&self.dir.files, position, self.end_offset)?;
+        self.shorten_listed_active(position)?;
+        // Later segments that came back after a power loss would follow a hole.
+        if self.durability.is_dir_unsynced() {
+            self.sync_dir()?;
+        }
+        self.active.truncate(&self.dir.files, position, self.end_offset)?;
         self.verified_from = self.verified_from.min(self.end_offset);
         self.set_start_offset(self.start_offset.min(self.end_offset));
         self.durability.note_cut(self.active.base_offset(), self.end_offset);
         self.epochs.truncate_from_end(self.end_offset);
+        self.lower_epochs_exact_from(self.end_offset);
         let snapshots = self.remove_snapshots_above(self.end_offset)?;
         self.sync_dir()?;
         rebuild_producers(self, &self.dir.files.dir(self.location.dir()), &snapshots)?;
@@ -278,6 +281,7 @@ impl Log {
     /// [`DiskError`]; the log may then be partly truncated and must be reloaded.
     pub(crate) fn truncate_fully(&mut self, offset: Offset, now_ms: i64) -> Result<(), DiskError> {
         self.store_cut(0)?;
+        self.unlist_segments(..)?;
         self.begin_cut();
         self.active.file.delete_now()?;
         let sealed = std::mem::take(&mut self.sealed);
@@ -302,7 +306,9 @@ impl Log {
         self.checkpointed_epochs = Some(LeaderEpochs::default());
         self.producers = ProducerTable::new(offset);
         self.complete_cut();
-        self.sync_dir()
+        self.sync_dir()?;
+        self.lower_epochs_exact_from(0);
+        Ok(())
     }
 
     /// Syncs the unflushed snapshots that follow the first `count` sealed segments.

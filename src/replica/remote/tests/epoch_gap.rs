@@ -2,8 +2,8 @@
 
 use super::backup::setup;
 use super::*;
-use crate::{FollowerStep, LeaderRecords, Reliance};
-use ottla_base::common::LeaderEpoch;
+use crate::{FollowerStep, LeaderRecords, Reliance, SourceGaps};
+use ottla_base::common::{EpochStarts, LeaderEpoch};
 use ottla_protocol::records::metadata::MetadataRecord;
 
 /// An offset, a leader epoch and a key.
@@ -18,8 +18,17 @@ pub(super) fn in_epoch_0(keys: &[u8]) -> Vec<Record> {
     Vec::from_iter((0..).zip(keys).map(|(offset, key)| (offset, 0, *key)))
 }
 
-/// Appends records as a follower of broker 2.
+/// Appends records as a follower of broker 2, which does not say where its epochs begin.
 pub(super) fn follow_records(it: &mut TieredNode, records: &[Record], high_watermark: Offset) {
+    follow_told(it, records, high_watermark, &EpochStarts::UNKNOWN);
+}
+
+fn follow_told(
+    it: &mut TieredNode,
+    records: &[Record],
+    high_watermark: Offset,
+    told: &EpochStarts,
+) {
     it.node.apply([partition_change(1, 0, 2, Some(&[1, 2]))]);
     let (partition, follower) = (it.node.partition(0), &it.node.replicas.follower);
     for &(offset, epoch, key) in records {
@@ -29,21 +38,26 @@ pub(super) fn follow_records(it: &mut TieredNode, records: &[Record], high_water
         let mut batch = BatchBuilder::new(offset).leader_epoch(LeaderEpoch(epoch));
         batch.push(NOW_MS, Some(&[key]), Some(&[0; 1000]), &[]);
         let reliance = Reliance { until: 6, epoch: Some(LeaderEpoch(1)) };
+        let gaps = SourceGaps { reliance, epoch_starts: told.clone() };
         let records =
-            LeaderRecords { batches: &batch.build(), high_watermark, start_offset: 0, reliance };
+            LeaderRecords { batches: &batch.build(), high_watermark, start_offset: 0, gaps };
         assert!(follower.append(&partition, &mut { position }, &records));
     }
 }
 
 /// A replica without records, whose backup another one has filled.
-async fn start_with_backup(records: &[Record]) -> TieredNode {
+async fn start_with_backup(records: &[Record], told: &EpochStarts) -> TieredNode {
     let end_offset = records[records.len() - 1].0 + 1;
     let mut copier = replicated(setup("compact")).start().await;
-    follow_records(&mut copier, records, end_offset);
+    follow_told(&mut copier, records, end_offset, told);
     copier.node.apply([partition_change(1, 0, 1, Some(&[1]))]);
     copier.settle().await;
     assert_eq!(copier.in_bucket().await, 0..end_offset);
     replicated(setup("compact")).start_on(copier.store.clone())
+}
+
+fn epoch_1_from(offset: Offset) -> EpochStarts {
+    EpochStarts::new(&[(LeaderEpoch(0), 0), (LeaderEpoch(1), offset)], 0)
 }
 
 fn elect_uncleanly(it: &mut TieredNode) {
@@ -63,13 +77,25 @@ async fn an_elected_replica_gives_up_its_records_in_the_gap_before_an_epoch_of_t
         ("axy", 1, "delete"),
         ("axy", 3, "compact"),
     ] {
-        let mut it = start_with_backup(&[(0, 0, b'a'), (5, 1, b'k')]).await;
-        follow_records(&mut it, &in_epoch_0(own.as_bytes()), high_watermark);
-        it.configure("cleanup.policy", policy);
-        elect_uncleanly(&mut it);
-        let keys = [it.read(0).await, it.read_bucket().await];
-        assert_eq!(keys, ["ak", "ak"], "{own}, {high_watermark}, {policy}");
+        for told in [EpochStarts::UNKNOWN, epoch_1_from(1)] {
+            let mut it = start_with_backup(&[(0, 0, b'a'), (5, 1, b'k')], &told).await;
+            follow_records(&mut it, &in_epoch_0(own.as_bytes()), high_watermark);
+            it.configure("cleanup.policy", policy);
+            elect_uncleanly(&mut it);
+            let keys = [it.read(0).await, it.read_bucket().await];
+            assert_eq!(keys, ["ak", "ak"], "{own}, {high_watermark}, {policy}, {told:?}");
+        }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_elected_replica_keeps_its_records_up_to_where_the_epoch_of_the_bucket_began() {
+    let mut it = start_with_backup(&[(0, 0, b'a'), (5, 1, b'k')], &epoch_1_from(2)).await;
+    follow_records(&mut it, &in_epoch_0(b"axy"), 1);
+    elect_uncleanly(&mut it);
+    assert_eq!(it.read(0).await, "axk");
+    let epoch_end = |log: &ottla_storage::Log| log.end_offset_for_epoch(LeaderEpoch(0));
+    assert_eq!(it.node.partition(0).with_log(epoch_end).unwrap(), Some((LeaderEpoch(0), 2)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -77,7 +103,7 @@ async fn records_above_the_high_watermark_stand_in_for_a_lost_chunk() {
     let own = in_epoch_0(b"abcdefghi");
     let uploaded = [own.as_slice(), &[(9, 1, b'j')]].concat();
     for (high_watermark, hole, lost) in [(3, None, 3), (3, None, 6), (8, Some(0), 3)] {
-        let mut it = start_with_backup(&uploaded).await;
+        let mut it = start_with_backup(&uploaded, &EpochStarts::UNKNOWN).await;
         follow_records(&mut it, &own, high_watermark);
         it.lose_chunk(lost);
         it.node.partition(0).with_log_mut(|log| log.set_damaged_from(hole));
@@ -94,8 +120,6 @@ async fn a_copied_gap_is_not_evicted_with_the_segment_before_it() {
     follow_records(&mut it, &records, 10);
     it.node.apply([partition_change(1, 0, 2, Some(&[2])), partition_change(1, 0, 1, Some(&[1]))]);
     assert_eq!(it.settle().await, [0, 6, 10]);
-    for high_watermark in [4, 8] {
-        assert_eq!(it.node.cut_for_follower(2, 8, high_watermark).await, Some(6));
-        assert_eq!(it.node.cut_for_follower(2, 6, high_watermark.min(6)).await, None);
-    }
+    assert_eq!(it.node.cut_for_follower(2, 8).await, Some(6));
+    assert_eq!(it.node.cut_for_follower(2, 6).await, None);
 }

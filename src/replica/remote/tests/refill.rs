@@ -92,8 +92,12 @@ async fn elected_while_copying(purged_below: Offset) -> TieredNode {
         let mut batch = BatchBuilder::new(offset).leader_epoch(LeaderEpoch(0));
         batch.push(NOW_MS, Some(&[key]), Some(&[0; 1000]), &[]);
         let reliance = Reliance { until: 9, epoch: Some(LeaderEpoch(0)) };
-        let records =
-            LeaderRecords { batches: &batch.build(), high_watermark: 9, start_offset: 0, reliance };
+        let records = LeaderRecords {
+            batches: &batch.build(),
+            high_watermark: 9,
+            start_offset: 0,
+            gaps: reliance.into(),
+        };
         assert!(follower.append(&partition, &mut { position }, &records));
     }
     partition.with_log_mut(|log| log.set_purged_below(purged_below));

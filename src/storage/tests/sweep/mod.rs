@@ -32,7 +32,6 @@ fn compact(it: &mut Subject) -> Outcome {
 
 fn shut_down(it: &mut Subject) -> Outcome {
     let plans = [it.log.close().map_err(DiskError::into_fatal)?];
-    it.log.complete_flush(&plans[0]);
     it.dir.close_cleanly(&plans, &[row(&it.log)], 7).map_err(DiskError::into_fatal)?;
     it.model.replace(Promise::Unflushed, Promise::Durable);
     Ok(())
@@ -76,7 +75,12 @@ fn a_copy_from_a_compacted_leader() {
         let header = batch.patched_header(12, epoch_at(12), None);
         let bytes = [&header, &batch.bytes[header.len()..]].concat();
         it.model.add(12, &batch);
-        it.log.append_replicated(&bytes.into(), epoch_at(12), Reliance::assumed(13), NOW)?;
+        it.log.append_replicated(
+            &bytes.into(),
+            epoch_at(12),
+            &Reliance::assumed(13).into(),
+            NOW,
+        )?;
         it.model.promise(12.., Promise::Unflushed);
         it.flush()
     });
@@ -89,7 +93,7 @@ fn copy_from_another_cluster(it: &mut Subject) -> Outcome {
         bytes.extend([&header, &batch.bytes[header.len()..]].concat());
         it.model.add(offset, &batch);
     }
-    it.log.append_mirrored(&bytes.into(), epoch_at(16), Reliance::assumed(13), NOW)?;
+    it.log.append_mirrored(&bytes.into(), epoch_at(16), &Reliance::assumed(13).into(), NOW)?;
     it.model.promise(8.., Promise::Unflushed);
     it.flush()
 }

@@ -47,24 +47,20 @@ impl Run<'_> {
         partition.is_compacted() || self.stateless_logs.contains(&partition.name)
     }
 
-    /// After a kill, a startup can tell neither a damaged end from a torn one, nor a missing segment from
-    /// the gaps of compaction. So the logs that rely on that are damaged only after a clean shutdown.
-    async fn end_before_damage(&mut self, partition: &PartitionModel, nodes: &[NodeId]) {
-        let is_sole_witness = nodes.len() == partition.registration.replicas.len()
-            && (partition.is_in_bucket() || self.cluster.topology.replication.flushes_every_append);
-        if self.may_have_gaps(partition) || is_sole_witness {
-            // A node does not close a directory that it still takes for stalled.
-            let hang_end = self.cluster.observer().hang_ends.values().max().copied();
-            if let Some(end) = hang_end {
-                self.cluster.clock.sleep_until(end + RECOVERY_TIME).await;
-            }
-            self.burst().await;
-            self.cluster.stop(nodes).await;
-        } else {
-            let is_killed = self.end(nodes).await;
-            self.has_hidden_damage =
-                is_killed && self.cluster.topology.replication.flushes_every_append;
+    /// No CRC covers a batch's offset. After a kill, a recovery cannot tell a wrong one from the gaps of
+    /// compaction, so the bytes of such a log change only after a clean shutdown.
+    async fn end_before_flip(&mut self, partition: &PartitionModel, nodes: &[NodeId]) {
+        if !self.may_have_gaps(partition) {
+            self.end(nodes).await;
+            return;
         }
+        // A node does not close a directory that it still takes for stalled.
+        let hang_end = self.cluster.observer().hang_ends.values().max().copied();
+        if let Some(end) = hang_end {
+            self.cluster.clock.sleep_until(end + RECOVERY_TIME).await;
+        }
+        self.burst().await;
+        self.cluster.stop(nodes).await;
     }
 
     /// Compacted logs have the most to lose.
@@ -82,9 +78,8 @@ impl Run<'_> {
             self.cluster.start(*node).await;
             self.pause(&[0, 0, 0, 500, 3_000]).await;
         }
-        // Any step of a repair may be its last. But a replica that knows of no damage stays eligible.
-        let has_hidden_damage = std::mem::take(&mut self.has_hidden_damage);
-        if self.random.below(4) == 0 && !has_hidden_damage {
+        // Any step of a repair may be its last.
+        if self.random.below(4) == 0 {
             self.pause(&[50, 500, 2_000]).await;
             self.expect_failovers();
             self.cluster.kill(&[pick(&self.random, &nodes)]).await;
@@ -219,7 +214,7 @@ impl Run<'_> {
         if self.may_have_gaps(&partition) || self.random.below(3) > 0 {
             victims = vec![pick(&self.random, &victims)];
         }
-        self.end_before_damage(&partition, &victims).await;
+        self.end_before_flip(&partition, &victims).await;
         let mut flipped = Vec::new();
         for node in &victims {
             let first_byte = if victims.len() > 1 { FRAMING_BYTES } else { 0 };
@@ -262,7 +257,7 @@ impl Run<'_> {
             return None;
         }
         let node = pick(&self.random, replicas).0;
-        self.end_before_damage(&partition, &[node]).await;
+        self.end_before_flip(&partition, &[node]).await;
         let place = self.pick_place(node, &partition, 0, &[])?;
         self.cluster.flip_byte(node, &place.path, place.position);
         self.cluster.disk(node).make_unreadable(&place.path, place.position as u64);
@@ -286,7 +281,7 @@ impl Run<'_> {
         if self.may_have_gaps(&partition) || self.random.below(4) > 0 {
             victims = vec![pick(&self.random, &victims)];
         }
-        self.end_before_damage(&partition, &victims).await;
+        self.end(&victims).await;
         Some((partition, victims))
     }
 

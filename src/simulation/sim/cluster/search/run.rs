@@ -31,8 +31,6 @@ pub struct Run<'a> {
     pub followed_advice: BTreeSet<String>,
     /// The partitions from which a fault has removed a `partition.metadata`.
     pub stateless_logs: BTreeSet<String>,
-    /// A flushed replica is about to start with an end that it cannot tell from a torn one.
-    pub has_hidden_damage: bool,
     mirror: Option<Mirror>,
     registry: Registry,
     test_calls: TestCalls,
@@ -82,7 +80,6 @@ impl<'a> Run<'a> {
             store_calm_at: Instant::default(),
             followed_advice: BTreeSet::new(),
             stateless_logs: BTreeSet::new(),
-            has_hidden_damage: false,
             mirror: plan.has(Feature::Mirror).then(|| Mirror::new(plan.has(Feature::Tiering))),
             registry: Registry::default(),
             test_calls: TestCalls::default(),

@@ -1,0 +1,114 @@
+//! What a log has lost since it was last open: the difference between the list of its segments and the
+//! files in its directory. Nothing else is taken for a loss of segments.
+
+use super::startup_cleanup::FoundSegment;
+use crate::formats::segment_list::ListedSegment;
+use ottla_base::common::Offset;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Shutdown {
+    Clean,
+    Crash,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Loss {
+    /// The records from this offset to the first segment that is left.
+    Start(Offset),
+    /// Records from this offset on, before a later segment that is left.
+    Inside(Offset),
+    /// The log's last records.
+    End,
+}
+
+/// Both lists are in the order of their offsets. The records below `start_offset` were deleted or evicted.
+///
+/// A file that has more than its entry says is ordinary, because recovery cuts a torn end. So is a file
+/// without an entry, which is Kafka's, or an earlier release's, or was about to be listed.
+pub(crate) fn find_losses(
+    list: &[ListedSegment],
+    found: &[FoundSegment],
+    start_offset: Offset,
+    shutdown: Shutdown,
+) -> Vec<Loss> {
+    let judge = |(index, entry): (usize, &ListedSegment)| {
+        let (earlier, later) =
+            found.split_at(found.partition_point(|it| it.base_offset <= entry.base_offset));
+        let file = earlier.last().filter(|it| it.base_offset == entry.base_offset);
+        let next_base_offset = list.get(index + 1).map(|it| it.base_offset);
+        let from = entry.base_offset.max(start_offset);
+
+        let is_whole = file.is_some_and(|it| it.size_bytes >= entry.flushed_bytes);
+        let is_deleted = next_base_offset.is_some_and(|it| it <= start_offset);
+        // A clean shutdown flushes all there is.
+        let was_empty = entry.flushed_bytes == 0 && shutdown == Shutdown::Clean;
+        match later.first() {
+            _ if is_whole || is_deleted => None,
+            None if was_empty => None,
+            None => Some(Loss::End),
+            Some(next) if earlier.is_empty() && from < next.base_offset => Some(Loss::Start(from)),
+            Some(_) => Some(Loss::Inside(from)),
+        }
+    };
+    list.iter().enumerate().filter_map(judge).collect()
+}
+
+/// All records below this offset were flushed.
+pub(crate) fn flushed_end(list: &[ListedSegment]) -> Offset {
+    list.iter().rfind(|it| it.flushed_bytes > 0).map_or(0, |it| it.flushed_end)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Loss::*;
+    use super::Shutdown::*;
+    use super::*;
+
+    /// Each segment as its base offset and its bytes. An offset takes one byte.
+    fn losses(
+        list: &[(Offset, u32)],
+        found: &[(Offset, u32)],
+        start: Offset,
+        shutdown: Shutdown,
+    ) -> Vec<Loss> {
+        let list = Vec::from_iter(list.iter().map(|&(base_offset, flushed_bytes)| {
+            let flushed_end = base_offset + Offset::from(flushed_bytes);
+            ListedSegment { base_offset, flushed_end, flushed_bytes }
+        }));
+        let found = Vec::from_iter(found.iter().map(|&(base_offset, size_bytes)| FoundSegment {
+            base_offset,
+            size_bytes,
+            is_indexed: true,
+        }));
+        find_losses(&list, &found, start, shutdown)
+    }
+
+    #[test]
+    fn each_case_has_its_verdict() {
+        let three = &[(0, 10), (10, 10), (20, 5)][..];
+        let rolled = &[(0, 10), (10, 0)][..];
+        #[rustfmt::skip]
+        let cases: [(&str, &[_], &[_], _, _, &[_]); 16] = [
+            // case                            list    directory                       start
+            ("all is there",                   three,  three,                          0,  Clean, &[]),
+            ("an unflushed or torn end",       three,  &[(0, 10), (10, 10), (20, 9)],  0,  Crash, &[]),
+            ("a segment not yet listed",       rolled, three,                          0,  Crash, &[]),
+            ("no list",                        &[],    &[(10, 3)],                     0,  Crash, &[]),
+            ("the first is gone",              three,  &[(10, 10), (20, 5)],           0,  Crash, &[Start(0)]),
+            ("and was partly deleted",         three,  &[(10, 10), (20, 5)],           4,  Crash, &[Start(4)]),
+            ("and was wholly deleted",         three,  &[(10, 10), (20, 5)],           10, Crash, &[]),
+            ("and has an empty stand-in",      three,  &[(4, 0), (10, 10), (20, 5)],   4,  Crash, &[Inside(4)]),
+            ("one in the middle is gone",      three,  &[(0, 10), (20, 5)],            0,  Crash, &[Inside(10)]),
+            ("one in the middle is short",     three,  &[(0, 10), (10, 9), (20, 5)],   0,  Clean, &[Inside(10)]),
+            ("the last is gone",               three,  &[(0, 10), (10, 10)],           0,  Crash, &[End]),
+            ("the last is short",              three,  &[(0, 10), (10, 10), (20, 4)],  0,  Crash, &[End]),
+            ("an empty last one is gone",      rolled, &[(0, 10)],                     0,  Clean, &[]),
+            ("an unflushed last one is gone",  rolled, &[(0, 10)],                     0,  Crash, &[End]),
+            ("only the middle is left",        three,  &[(10, 10)],                    0,  Clean, &[Start(0), End]),
+            ("nothing is left",                rolled, &[],                            0,  Clean, &[End]),
+        ];
+        for (case, list, found, start, shutdown, expected) in cases {
+            assert_eq!(losses(list, found, start, shutdown), expected, "{case}");
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! A startup notices each segment and each flushed byte that is gone, and takes nothing else for a loss.
+
+use std::path::PathBuf;
+
+use crate::testing::{NOW, TestDisk, fill, small_config};
+use crate::{CutCause, LoadedLog, Log, LogConfig, LogDir, Reliance};
+use ottla_base::common::Offset;
+use ottla_base::env::fault_sweep::sweep_faults;
+
+/// A log with gaps in the segments 0, 7 and 14, which ends at 20. It is flushed, but no checkpoint says so.
+fn compacted_log() -> (TestDisk, LogDir, Log) {
+    let disk = TestDisk::new(LogConfig { compacted: true, ..small_config() });
+    let dir = disk.open().unwrap();
+    let mut log = disk.create(&dir);
+    fill(&mut log, 20);
+    log.allow_gaps(Reliance::assumed(20)).unwrap();
+    log.flush().unwrap();
+    (disk, dir, log)
+}
+
+fn segment(disk: &TestDisk, base_offset: Offset) -> PathBuf {
+    disk.path.join(format!("orders-0/{base_offset:020}.log"))
+}
+
+/// As `rm 00000000000000000007.*` does.
+fn remove_segment(disk: &TestDisk, base_offset: Offset) {
+    let dir = disk.path.join("orders-0");
+    for entry in disk.files.list(&dir).unwrap() {
+        if entry.name.starts_with(&format!("{base_offset:020}")) {
+            disk.files.remove_file(&dir.join(entry.name)).unwrap();
+        }
+    }
+}
+
+fn load_after_kill(disk: &TestDisk) -> LoadedLog {
+    disk.sim.kill();
+    disk.load(&disk.open().unwrap(), None).logs.remove(0)
+}
+
+#[test]
+fn any_segment_of_a_compacted_log_is_missed_after_a_crash_and_after_the_next() {
+    for base_offset in [0, 7, 14] {
+        let (disk, dir, log) = compacted_log();
+        drop((dir, log));
+        remove_segment(&disk, base_offset);
+        for _ in 0..2 {
+            let loaded = load_after_kill(&disk);
+            assert_eq!(loaded.log.lost_start().or(loaded.damaged_from), Some(base_offset));
+        }
+    }
+}
+
+#[test]
+fn flushed_bytes_are_missed_before_any_checkpoint_has_them() {
+    let (disk, dir, mut log) = compacted_log();
+    let flushed = disk.files.read(&segment(&disk, 14)).unwrap();
+    fill(&mut log, 1);
+    drop((dir, log));
+    disk.files.write(&segment(&disk, 14), &flushed).unwrap();
+    assert_eq!(load_after_kill(&disk).damaged_from, None, "the last batch was not flushed");
+    disk.files.write(&segment(&disk, 14), &flushed[..flushed.len() / 2]).unwrap();
+    assert_eq!(load_after_kill(&disk).damaged_from, Some(17));
+}
+
+#[test]
+fn the_records_behind_a_flushed_batch_that_has_gone_bad_stay_without_a_checkpoint() {
+    let (disk, dir, log) = compacted_log();
+    drop((dir, log));
+    let mut bytes = disk.files.read(&segment(&disk, 14)).unwrap();
+    bytes[70] ^= 1;
+    disk.files.write(&segment(&disk, 14), &bytes).unwrap();
+    let loaded = load_after_kill(&disk);
+    assert_eq!((loaded.log.end_offset(), loaded.damaged_from), (20, Some(14)));
+}
+
+#[test]
+fn a_segment_is_missed_although_it_was_never_flushed() {
+    let (disk, dir, mut log) = compacted_log();
+    fill(&mut log, 2);
+    log.flush().unwrap();
+    log.roll(NOW).unwrap();
+    fill(&mut log, 1);
+    drop((dir, log));
+    remove_segment(&disk, 22);
+    assert_eq!(load_after_kill(&disk).damaged_from, Some(22));
+}
+
+#[test]
+fn a_log_without_a_list_gets_one_from_what_it_has() {
+    let (disk, dir, log) = compacted_log();
+    disk.shut_down(dir, log);
+    disk.remove_segment_list();
+    remove_segment(&disk, 0);
+    let (dir, log) = disk.reopen(Some(7));
+    assert_eq!((log.lost_start(), log.damaged_from()), (None, None));
+    drop((dir, log));
+    remove_segment(&disk, 7);
+    assert_eq!(load_after_kill(&disk).log.lost_start(), Some(7));
+}
+
+#[test]
+fn the_sweep_of_each_change_of_the_segments_leaves_no_loss() {
+    let changes: [fn(&mut Log); 5] = [
+        |log| drop(log.delete_segments_below(14).map(|it| it.remove())),
+        |log| drop(log.set_aside_from(9, CutCause::Unconfirmed, NOW)),
+        |log| drop(log.truncate_to(17, NOW)),
+        |log| drop(log.roll(NOW).and_then(|()| log.flush())),
+        |log| drop(log.truncate_fully(30, NOW)),
+    ];
+    for change in changes {
+        sweep_faults(|case| {
+            let (disk, dir, mut log) = compacted_log();
+            disk.files.sync_dir(&disk.path.join("orders-0")).unwrap();
+            case.begin(&disk.sim);
+            change(&mut log);
+            case.end(&disk.sim);
+            drop((dir, log));
+            case.restart(&disk.sim);
+            let loaded = disk.load(&disk.open().unwrap(), None).logs.remove(0);
+            assert_eq!((loaded.log.lost_start(), loaded.log.lost_from()), (None, None));
+        });
+    }
+}
