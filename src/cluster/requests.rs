@@ -8,7 +8,7 @@ use ottla_base::common::{BrokerId, LeaderEpoch, ProducerId, TopicId};
 use ottla_controller::{
     AllocateProducerIdsParams, AlterPartitionParams, AlteredPartition, AssignDirectoriesParams,
     BrokerHeartbeatParams, BrokerHeartbeatResult, ControllerError, ControllerRequest,
-    CordonDirectoriesParams, DiskReport, FailDirectoriesParams, ProducerIdBlock,
+    CordonDirectoriesParams, CutMirrorsParams, DiskReport, FailDirectoriesParams, ProducerIdBlock,
     RaiseSchemaIdsParams, RegisterBrokerParams, RegisterBrokerResult, RegisterControllerParams,
     ReportHealthParams, ReportHealthResult, ReportLogsParams,
 };
@@ -201,6 +201,20 @@ impl NodeRequest for RaiseSchemaIdsParams {
 
     fn read_response(response: WireResponseOf<Self>) -> (i16, ()) {
         (response.error_code, ())
+    }
+}
+
+impl NodeRequest for CutMirrorsParams {
+    type Output = bool;
+    type Wire = BrokerHeartbeatRequest;
+    const VERSION: i16 = HEARTBEAT_VERSION;
+
+    fn to_wire(&self, _: &str) -> Self::Wire {
+        bare_heartbeat(self.broker, self.broker_epoch).with_mirror_cuts(self.cuts.clone())
+    }
+
+    fn read_response(response: WireResponseOf<Self>) -> (i16, bool) {
+        (response.error_code, true)
     }
 }
 

@@ -78,7 +78,7 @@ impl<'a> LogSurvey<'a> {
         self.best_despite_loss().filter(|_| !self.has_pending() && self.first_whole().is_some())
     }
 
-    /// Like [`Self::best`], where the partition may lose records. A log whose compaction has relied on
+    /// Like [`Self::best`], where the partition may lose records. A log that was compacted against
     /// records that it lacks then gives way to a shorter one that has all its keys.
     pub fn best_despite_loss(&self) -> Option<BrokerId> {
         let best = self.best()?;

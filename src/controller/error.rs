@@ -73,6 +73,8 @@ pub enum ControllerError {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MirrorError {
+    #[error("No copy is cut until node {0} is upgraded or unregistered.")]
+    OldNode(BrokerId),
     #[error("The topic is a mirror. Until it is opened, it gets its partitions from its source.")]
     Closed,
     #[error("The topic is open for writing on the target.")]

@@ -51,6 +51,12 @@ pub(super) fn pending_records(image: &Image, cx: &ControllerContext<'_>) -> Vec<
     [derived_record(value, origin)].into_iter().chain(clear_elr(image, "")).collect()
 }
 
+/// A node that still runs 0.5.0, as far as its registration tells.
+pub(super) fn find_old_node(image: &Image, cx: &ControllerContext<'_>) -> Option<BrokerId> {
+    let nodes = features_of_nodes(image, cx);
+    nodes.iter().find(|(_, it)| Release::stated_in(it).is_none()).map(|(id, _)| *id)
+}
+
 /// Returns `None` if the stored value must stay.
 fn derive(image: &Image, cx: &ControllerContext<'_>) -> Option<(i32, MinIsrOrigin)> {
     if !image.is_min_isr_derived() {
@@ -59,7 +65,7 @@ fn derive(image: &Image, cx: &ControllerContext<'_>) -> Option<(i32, MinIsrOrigi
     let has_default = image.min_isr_origin() == MinIsrOrigin::Default;
     let nodes = features_of_nodes(image, cx);
     // 0.5.0 states nothing of its file, and would apply the default to every partition.
-    if let Some((id, _)) = nodes.iter().find(|(_, it)| Release::stated_in(it).is_none()) {
+    if let Some(id) = find_old_node(image, cx) {
         tracing::info!(
             node = id.0,
             "the default {MIN_ISR_KEY} and that of the files wait until this node is upgraded or unregistered"

@@ -321,10 +321,16 @@ fn follow_source(
     }
     let mirror = partition.mirror.as_deref().filter(|it| it.is_closed()).unwrap_or(closed);
     let synced_ms = mirror.synced_ms.max(source.synced_ms);
-    partition.mirror = Some(Arc::new(mirror.clone().with_synced_ms(synced_ms)));
+    // A replica may have been away since before the last opening.
+    let cuts = partition.mirror.as_ref().map(|it| it.cuts.clone()).unwrap_or_default();
+    partition.mirror = Some(Arc::new(PartitionMirror { synced_ms, cuts, ..mirror.clone() }));
 }
 
-fn restate(id: TopicId, index: i32, mut partition: PartitionRegistration) -> MetadataRecord {
+pub(super) fn restate(
+    id: TopicId,
+    index: i32,
+    mut partition: PartitionRegistration,
+) -> MetadataRecord {
     partition.partition_epoch += 1;
     partition.to_record(id.0, index).into()
 }

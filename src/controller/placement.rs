@@ -247,6 +247,8 @@ pub(super) fn new_partition_records(
     let first = image.topics().by_id(topic).and_then(|it| it.partition(0));
     let first = first.filter(|_| start > 0 && image.was_recovered());
     let leader_epoch = first.map_or(0, |it| it.leader_epoch.0.saturating_add(EPOCH_MARGIN));
+    // A test's restore names an epoch, and fills the partitions with batches of earlier ones.
+    let first_epoch = LeaderEpoch(if epoch_min.0 == 0 { leader_epoch } else { 0 });
     let leader_epoch = LeaderEpoch(leader_epoch).max(epoch_min);
     let marks = image.node_marks();
     let Placement { partitions, wanted_replicas } = placement;
@@ -263,6 +265,7 @@ pub(super) fn new_partition_records(
             isr,
             leader: Some(leader),
             leader_epoch,
+            first_epoch,
             ..PartitionRegistration::default()
         };
         records.push(partition.to_record(topic.0, index).into());

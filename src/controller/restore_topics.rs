@@ -151,8 +151,9 @@ impl RestoredTopic {
             let raised = PartitionRegistration {
                 leader_epoch: *leader_epoch,
                 partition_epoch: partition.partition_epoch + 1,
-                // The mark of a restart would have the snapshot's older log set aside.
+                // These would have the snapshot's older log set aside.
                 is_recovering: false,
+                first_epoch: LeaderEpoch(0),
                 ..PartitionRegistration::clone(partition)
             };
             records.push(raised.to_record(id.0, *index).into());

@@ -270,6 +270,7 @@ fn partition_from_record(record: &records::PartitionRecord) -> PartitionRegistra
         restore_point: record.restore_point.first().copied().map(Arc::new),
         wanted_replicas: record.wanted_replicas,
         awaits_second_replica: record.awaits_second_replica,
+        first_epoch: LeaderEpoch(record.first_epoch),
         successors: to_broker_ids(&record.successors),
     };
     // Version 0 records have no directories.

@@ -11,7 +11,7 @@ use super::remote::RemoteImage;
 use super::security::SecurityImage;
 use ottla_base::common::{BrokerId, LeaderEpoch, Offset, TopicId, TopicName};
 use ottla_protocol::records::metadata::{
-    PartitionMirror, ProducerIdRange, ProducerIdsRecord, RestorePoint,
+    MirrorCut, PartitionMirror, ProducerIdRange, ProducerIdsRecord, RestorePoint,
 };
 
 /// A resource's config overrides by key. Defaults are never stored here.
@@ -135,6 +135,8 @@ pub struct PartitionRegistration {
     pub awaits_second_replica: bool,
     /// The replicas of which the leader is to hand over to one, in order of preference (D59).
     pub successors: Vec<BrokerId>,
+    /// The leader epoch with which the partition was added to a topic of recovered metadata, or else 0.
+    pub first_epoch: LeaderEpoch,
 }
 
 impl PartitionRegistration {
@@ -142,6 +144,14 @@ impl PartitionRegistration {
     #[inline]
     pub fn is_closed(&self) -> bool {
         self.mirror.as_ref().is_some_and(|mirror| mirror.is_closed())
+    }
+
+    /// The cuts of a mirror that came after `epoch`, as one: with the lowest offset and the last epoch.
+    #[inline]
+    pub fn cut_after(&self, epoch: LeaderEpoch) -> Option<MirrorCut> {
+        let cuts = &self.mirror.as_ref()?.cuts;
+        let first = cuts.iter().find(|it| it.leader_epoch > epoch.0)?;
+        Some(MirrorCut { offset: first.offset, ..*cuts.last()? })
     }
 
     /// The log directory of `broker`'s replica; nil if it is unassigned or the broker has no
@@ -172,6 +182,17 @@ impl PartitionRegistration {
     pub fn is_in_online_directory(&self, broker: BrokerId, online_dirs: &[Uuid]) -> bool {
         let directory = self.replica_directory(broker);
         directory.is_nil() || online_dirs.is_empty() || online_dirs.contains(&directory)
+    }
+
+    /// Whether a log with this `last_epoch` is of an earlier partition with the same topic id and index.
+    ///
+    /// Say that a restore brings `t-0` back without `t-1`, whose log of epoch 7 stays on a stopped broker.
+    /// The `t-1` that is added afterwards begins with epoch 2 000, and must not take those records for its own.
+    /// Only a mirror's source and a later restore can give it batches of earlier epochs.
+    pub fn is_newer_than(&self, last_epoch: LeaderEpoch) -> bool {
+        let has_only_own_epochs = self.mirror.is_none() && self.restore_point.is_none();
+        // Kafka's logs may have batches without an epoch.
+        has_only_own_epochs && (LeaderEpoch(0)..self.first_epoch).contains(&last_epoch)
     }
 
     /// A partition that begins anew, empty, jumps to the next multiple of this leader epoch.

@@ -21,7 +21,7 @@ pub struct LogReport {
     pub last_epochs: Vec<(LeaderEpoch, Offset)>,
 }
 
-/// Whether a log has all that its compaction has relied on.
+/// Whether a log has all that it was compacted against.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogCompleteness {
     Incomplete = -1,

@@ -119,6 +119,7 @@ impl PartitionRegistration {
             wanted_replicas: self.wanted_replicas,
             awaits_second_replica: self.awaits_second_replica,
             successors: to_raw_ids(&self.successors),
+            first_epoch: self.first_epoch.0,
         }
     }
 }

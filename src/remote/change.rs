@@ -30,7 +30,7 @@ const MARKS_BYTES_MAX: usize = if cfg!(any(test, feature = "testing")) { 256 } e
 #[derive(Clone, Copy)]
 struct Takeover {
     inherited_end: Offset,
-    is_regain: bool,
+    has_older_disks: bool,
 }
 
 /// What the next version no longer has.
@@ -152,10 +152,15 @@ impl<'a> ManifestChange<'a> {
     }
 
     /// Notes where a restore has found the partition, unless an earlier one has done so. See also
-    /// [`Manifest::is_regained`].
-    pub fn note_takeover(&mut self, is_regain: bool) {
+    /// [`Manifest::has_older_disks`].
+    pub fn note_takeover(&mut self, has_older_disks: bool) {
         let inherited_end = self.manifest.inherited_end.unwrap_or(self.manifest.end_offset);
-        self.takeover = Some(Takeover { inherited_end, is_regain });
+        self.takeover = Some(Takeover { inherited_end, has_older_disks });
+    }
+
+    /// See [`Manifest::cut_epoch`].
+    pub fn note_cut(&mut self, epoch: LeaderEpoch) {
+        self.manifest.cut_epoch = epoch.0;
     }
 
     /// This lands with the next swap, and causes none.
@@ -307,11 +312,12 @@ impl<'a> ManifestChange<'a> {
     ) -> Result<(), RemoteError> {
         self.raise_start(self.manifest.end_offset).await?;
         self.discards.has_records |= offset != self.manifest.start_offset;
-        let Manifest { version, stamp, cleared_until, written_ms, past, .. } =
+        let Manifest { version, stamp, cleared_until, written_ms, past, cut_epoch, .. } =
             std::mem::take(&mut self.manifest);
         self.manifest = Manifest {
             written_ms,
             past,
+            cut_epoch,
             cleared_until,
             version,
             stamp,
@@ -348,13 +354,13 @@ impl<'a> ManifestChange<'a> {
     }
 
     /// For a leader that may lack the markers from which the chunks have taken these outcomes.
-    pub fn doubt_open_txns(&mut self) {
+    pub fn reopen_outcomes(&mut self) {
         self.manifest.open_txns.iter_mut().for_each(|txn| txn.is_undecided = true);
     }
 
     /// See [`Transaction::is_revoked`].
     pub(crate) fn revoke_outcomes(&mut self) {
-        self.doubt_open_txns();
+        self.reopen_outcomes();
         self.manifest.open_txns.iter_mut().for_each(|txn| txn.is_revoked = true);
     }
 
@@ -407,7 +413,7 @@ impl<'a> ManifestChange<'a> {
         self.manifest.written_ms = now_ms;
         self.manifest.caught_up_ms = self.caught_up_ms.unwrap_or(self.landed.caught_up_ms);
         self.manifest.inherited_end = self.takeover.map(|it| it.inherited_end);
-        self.manifest.is_regained = self.takeover.is_some_and(|it| it.is_regain);
+        self.manifest.has_older_disks = self.takeover.is_some_and(|it| it.has_older_disks);
         let key = self.folder.key(MANIFEST_NAME);
         let parts = vec![encode(&self.manifest, crc_of_key(&key))];
         let tag = self.folder.store.put(&key, parts, self.precondition.clone()).await?;

@@ -2,22 +2,19 @@
 //! may be on no disk anymore, so they are first copied to `cut/`, where they stay until the operator removes them.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 
 use bytes::Bytes;
-use futures_util::TryStreamExt;
 
 use crate::change::ManifestChange;
-use crate::chunk::Chunk;
 use crate::folder::PartitionFolder;
 use crate::manifest::{Compaction, Entry, Manifest, Transaction};
 use crate::moment::end_at;
 use crate::object::RemoteError;
 use crate::owner::{Bucket, TOPICS_FOLDER};
 use crate::past::Mark;
-use ottla_base::common::{EpochStarts, IntoBTree, Offset};
+use ottla_base::common::{IntoBTree, Offset};
 use ottla_base::reached;
-use ottla_protocol::batch::{BatchHeader, batches, parse_txn_marker};
+use ottla_protocol::batch::{BatchHeader, batches};
 
 const CUT_FOLDER: &str = "cut/";
 
@@ -41,49 +38,9 @@ fn headers_below(chunk: &Bytes, offset: Offset) -> impl Iterator<Item = BatchHea
     headers.take_while(move |it| it.next_offset() <= offset)
 }
 
-/// The transactions whose abort markers are in `chunk`, before which `open_txns` were open.
-fn find_aborts(open_txns: &[Transaction], chunk: &Bytes) -> Vec<Transaction> {
-    let mut first_offsets =
-        open_txns.iter().map(|it| (it.producer_id, it.first_offset)).into_btree_map();
-    let mut aborts = Vec::new();
-    for (header, batch) in batches(chunk).flatten().filter(|it| it.0.is_transactional()) {
-        let (producer_id, offset) = (header.producer_id.0, header.base_offset);
-        if !header.is_control() {
-            first_offsets.entry(producer_id).or_insert(offset);
-        } else if let Some(first_offset) = first_offsets.remove(&producer_id)
-            && parse_txn_marker(&header, || batch).is_some_and(|it| !it.commit)
-        {
-            let txn = Transaction { producer_id, first_offset, ..Transaction::default() };
-            aborts.push(Transaction { marker_offset: offset, ..txn });
-        }
-    }
-    aborts
-}
-
 impl PartitionFolder {
     fn cut_folder(&self) -> String {
         self.path.replacen(TOPICS_FOLDER, CUT_FOLDER, 1)
-    }
-
-    /// The keys of the segments in `cut/` that may have some of `offsets`, in the order of their first offsets.
-    pub async fn cut_segments(&self, offsets: Range<Offset>) -> Result<Vec<String>, RemoteError> {
-        let (folder, mut segments) = (self.cut_folder(), BTreeSet::new());
-        for version in self.store.list(&folder).await?.iter().filter(|it| it.ends_with('/')) {
-            let names = self.store.list(&format!("{folder}{version}")).await?;
-            let bases = names.iter().filter_map(|it| it.strip_suffix(".log")?.parse().ok());
-            let bases: BTreeSet<Offset> = bases.collect();
-            let first = bases.range(..=offsets.start).next_back().copied().unwrap_or(0);
-            let key = |base| format!("{folder}{version}{}", segment_name(base));
-            segments.extend(bases.range(first..offsets.end).map(|base| (*base, key(*base))));
-        }
-        Ok(segments.into_iter().map(|(_, key)| key).collect())
-    }
-
-    /// Nothing of the result is checked. A segment that the operator has just removed is empty.
-    pub async fn read_cut_segment(&self, key: &str) -> Result<Bytes, RemoteError> {
-        let Some(object) = self.store.get(key).await? else { return Ok(Bytes::new()) };
-        let parts: Vec<Bytes> = object.body.try_collect().await?;
-        Ok(parts.concat().into())
     }
 
     /// The last end of a batch up to `offset`.
@@ -158,17 +115,6 @@ impl ManifestChange<'_> {
         }
         self.revoke_outcomes();
         Ok(())
-    }
-
-    /// Continues the partition with `batches` that [`Self::cut`] has taken.
-    pub async fn take_back(&mut self, batches: Bytes) -> Result<(), RemoteError> {
-        if batches.is_empty() {
-            return Ok(());
-        }
-        let base_offset = self.manifest().end_offset;
-        let aborted_txns = find_aborts(&self.manifest().open_txns, &batches);
-        // Nothing is known of the transactions that stay open.
-        self.add_chunk(Chunk { base_offset, batches, aborted_txns }, &EpochStarts::UNKNOWN, 0).await
     }
 
     async fn set_tail_aside(&self, from: Offset) -> Result<Tail, RemoteError> {

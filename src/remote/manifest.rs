@@ -64,15 +64,18 @@ pub struct Manifest {
     pub written_ms: i64,
     #[prost(message, required, tag = "15")]
     pub past: Past,
-    /// A cluster has regained the bucket with older disks, and no leader has compared those yet.
+    /// A cluster has taken the bucket back with older disks, and no leader has compared those yet.
     #[prost(bool, tag = "16")]
-    pub is_regained: bool,
+    pub has_older_disks: bool,
     /// The bucket has all that its leader could upload at this time. It is 0 if that is unknown.
     #[prost(int64, tag = "17")]
     pub caught_up_ms: i64,
     /// See [`Self::epochs_exact_from`]. Formats before 17 lack this.
     #[prost(int64, optional, tag = "18")]
     pub(crate) exact_from: Option<Offset>,
+    /// All cuts that a mirror has had up to this leader epoch are made.
+    #[prost(int32, tag = "19")]
+    pub cut_epoch: i32,
 }
 
 /// The policy that was in force for the log. A negative limit is none.
@@ -289,6 +292,14 @@ impl Manifest {
 
     pub fn is_tiered(&self) -> bool {
         self.cleanup.is_some_and(|it| it.is_tiered)
+    }
+
+    /// Where to cut if the records from `offset` on are to go. Compaction may have removed any earlier
+    /// record in favour of one of those, so nothing of a compacted log stays.
+    pub fn cut_offset_for(&self, offset: Offset) -> Offset {
+        let is_compacted = self.cleanup.is_some_and(|it| it.is_compacted)
+            || self.compaction != Compaction::default();
+        if is_compacted && offset < self.end_offset { 0 } else { offset }
     }
 
     fn entries(&self) -> impl Iterator<Item = &Entry> {

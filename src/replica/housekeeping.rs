@@ -176,7 +176,7 @@ impl Housekeeper {
             self.log_dirs.write_checkpoints_in(dir_index);
             self.lifecycle.create_missing_logs(dir_index);
             self.lifecycle.store_flushed_topics();
-            self.lifecycle.follower.cut_damaged_mirrors(self.topics.partitions_in(dir_index));
+            self.lifecycle.follower.cut_mirrors(self.topics.partitions_in(dir_index));
             self.tidy_up(dir_index, now_ms);
         }
         self.log_dirs.remove_due_files(dir_index);

@@ -73,12 +73,12 @@ pub use log_dirs::{
     ReportFailedDirsCallback, is_assigned_directory,
 };
 pub use memory::ReplicaMemoryLimits;
-pub use ottla_storage::{Reliance, SourceGaps};
+pub use ottla_storage::{CompactedAgainst, SourceGaps};
 pub use partition::{
     CopyPosition, FetchPosition, FetchReader, FollowerFetch, FollowerStep, IsolationLevel,
     IsrProposal, LeaderRecords, ListedOffset, LogDescription, LogReadInfo, MirrorAppendParams,
     MirrorStatus, OffsetRequester, OffsetSpec, Partition, ProducerStanding, ProposalOutcome,
-    Truncation, VerificationParams, decode_epoch_starts, encode_epoch_starts, encode_reliance,
+    Truncation, VerificationParams, encode_compacted_against,
 };
 #[cfg(any(test, feature = "testing"))]
 pub use partition::{ReplicaChange, ReplicaSnapshot};

@@ -31,7 +31,7 @@ use ottla_protocol::records::metadata::{
     RemoveTopicRecord, TopicRecord,
 };
 use ottla_remote::{Bucket, Owner, Precondition, SimStore};
-use ottla_storage::{LogClientError, LogDir, LogDirOptions, LogDirOwner, Reliance};
+use ottla_storage::{CompactedAgainst, LogClientError, LogDir, LogDirOptions, LogDirOwner};
 
 pub const NOW_MS: i64 = 1_700_000_000_000;
 pub const BROKER_EPOCH: i64 = 40;
@@ -281,7 +281,7 @@ impl TestNode {
                 partition_max_bytes: *bytes_max,
                 current_leader_epoch: None,
                 last_fetched_epoch: None,
-                reliance: Reliance::NONE,
+                compacted_against: CompactedAgainst::NONE,
                 log_start_offset: -1,
                 high_watermark: Offset::MAX,
                 reported: None,

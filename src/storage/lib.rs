@@ -47,7 +47,7 @@ mod tests;
 
 pub use clean::{
     CleanBounds, CleanError, CleanLimits, CleanStats, CleanView, CleanableRange, CleanedSegment,
-    CleanerHooks, Completeness, LogCopy, Reliance, Sequel, clean,
+    CleanerHooks, CompactedAgainst, Completeness, LogCopy, SourceOffsets, clean,
 };
 pub use directory::cut_records::{CUT_RECORDS_DIR_NAME, Leftovers};
 pub use directory::dir_checkpoints::CheckpointRow;

@@ -10,8 +10,8 @@ use crate::convert::arc_str;
 use crate::error_mapping::node_result;
 use ottla_base::common::{BrokerId, IntoBTree, LeaderEpoch, TopicId};
 use ottla_controller::{
-    BrokerHeartbeatParams, BrokerHeartbeatResult, CordonDirectoriesParams, DiskReport,
-    FailDirectoriesParams, LogSize, OldReleaseError, PlanSpace, RaiseSchemaIdsParams,
+    BrokerHeartbeatParams, BrokerHeartbeatResult, CordonDirectoriesParams, CutMirrorsParams,
+    DiskReport, FailDirectoriesParams, LogSize, OldReleaseError, PlanSpace, RaiseSchemaIdsParams,
     ReportHealthParams, ReportLogsParams,
 };
 use ottla_metadata::{LogCompleteness, LogReport};
@@ -58,6 +58,10 @@ async fn heartbeat(
     if !request.highest_schema_ids.is_empty() {
         let ids = request.highest_schema_ids.iter().map(|it| (arc_str(&it.context), it.id));
         let params = RaiseSchemaIdsParams { broker, broker_epoch, ids: ids.into_btree_map() };
+        node_result(controller.submit(params).await)?;
+    }
+    if !request.mirror_cuts.is_empty() {
+        let params = CutMirrorsParams { broker, broker_epoch, cuts: request.mirror_cuts.clone() };
         node_result(controller.submit(params).await)?;
     }
     for logs in request.replica_logs.chunks(ReportLogsParams::LOGS_MAX) {

@@ -17,16 +17,16 @@ use ottla_base::common::{BrokerId, LeaderEpoch, TopicId, millis};
 use ottla_base::env::Instant;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::fetch::{
-    AbortedTransaction, EpochEndOffset, FetchTopic, FetchableTopicResponse, LeaderIdAndEpoch,
-    NodeEndpoint, PartitionData,
+    AbortedTransaction, EpochEndOffset, EpochStart, FetchTopic, FetchableTopicResponse,
+    LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_protocol::wire::ResponseRecords;
 use ottla_replica::{
-    FetchParams, FetchPartition, FetchReader, FetchResult, FetchSessionParams, FetchedPartition,
-    FollowerFetch, FollowerWindow, IsolationLevel, LAST_RESPONSE, LogReadInfo, ParkingLimits,
-    ParkingTerms, Receipt, Reliance, ReplicaClientError, ReplicaError, SessionTicket, TopicRef,
-    Turn, encode_epoch_starts, encode_reliance,
+    CompactedAgainst, FetchParams, FetchPartition, FetchReader, FetchResult, FetchSessionParams,
+    FetchedPartition, FollowerFetch, FollowerWindow, IsolationLevel, LAST_RESPONSE, LogReadInfo,
+    ParkingLimits, ParkingTerms, Receipt, ReplicaClientError, ReplicaError, SessionTicket,
+    TopicRef, Turn, encode_compacted_against,
 };
 
 /// The least that a partition with records adds to a response besides them, in any version.
@@ -244,9 +244,9 @@ fn session_params<'a>(
             partition_max_bytes: partition.partition_max_bytes,
             current_leader_epoch: known_epoch(partition.current_leader_epoch),
             last_fetched_epoch: known_epoch(partition.last_fetched_epoch),
-            reliance: Reliance {
-                until: partition.relied_on.end_offset,
-                epoch: known_epoch(partition.relied_on.epoch),
+            compacted_against: CompactedAgainst {
+                until: partition.compacted_against.end_offset,
+                epoch: known_epoch(partition.compacted_against.epoch),
             },
             log_start_offset: partition.log_start_offset,
             high_watermark: partition.high_watermark,
@@ -486,8 +486,8 @@ fn partition_data(
         log_start_offset: read.log_start_offset,
         diverging_epoch: diverging.unwrap_or_default(),
         purged_below: compaction.purged_below,
-        relied_on: encode_reliance(compaction.gaps.reliance),
-        epoch_starts: encode_epoch_starts(&compaction.gaps.epoch_starts),
+        compacted_against: encode_compacted_against(compaction.gaps.compacted_against),
+        epoch_starts: EpochStart::list_of(&compaction.gaps.epoch_starts),
         aborted_transactions: aborted,
         preferred_read_replica: read.preferred_replica.map_or(-1, |id| id.0),
         records: Some(records),

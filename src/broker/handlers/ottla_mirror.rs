@@ -11,10 +11,13 @@ use crate::forwarding::{ForwardedHandler, forward};
 use crate::partition_memory::PartitionMemoryError;
 use crate::{Broker, ControllerApis};
 use ottla_base::common::{LeaderEpoch, NO_OFFSET, TopicId, truncate_chars};
-use ottla_controller::{MirrorChange, MirrorTopicsParams, NewPartitions, NewTopic};
+use ottla_controller::{
+    CutMirrorsParams, MirrorChange, MirrorTopicsParams, NewPartitions, NewTopic,
+};
 use ottla_coordinator::txn::{AdoptTxnParams, ProducerIdAndEpoch, TxnState};
 use ottla_metadata::{PartitionRegistration, SCHEMAS_TOPIC, TXN_TOPIC, TopicImage};
 use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::fetch::EpochStart;
 use ottla_protocol::messages::ottla_mirror::*;
 use ottla_replica::{
     CopyPosition, MirrorAppendParams, PendingTruncation, ReplicaClientError, ReplicaError,
@@ -23,6 +26,9 @@ use ottla_replica::{
 
 /// A partition with a slow follower holds up the others of its request no longer than this.
 const REPLICATION_WAIT: Duration = Duration::from_secs(1);
+/// A cut that takes longer goes on after the response.
+const CUT_WAIT: Duration = Duration::from_secs(5);
+const CUT_POLL: Duration = Duration::from_millis(10);
 const FAILURE_CHARS_MAX: usize = 500;
 const ADOPTIONS_IN_FLIGHT: usize = 500;
 
@@ -189,7 +195,7 @@ async fn append(broker: &Broker, requests: &[MirrorAppend]) -> OttlaMirrorRespon
     if !truncations.is_empty() {
         let cuts_schemas = truncations.iter().any(|it| *it.partition.topic == *SCHEMAS_TOPIC);
         // The tool sees from the log's end whether it has to ask again.
-        broker.replicas.cut_mirrors(truncations).await;
+        cut(broker, truncations).await;
         if cuts_schemas {
             broker.registry.unload();
         }
@@ -204,6 +210,31 @@ async fn append(broker: &Broker, requests: &[MirrorAppend]) -> OttlaMirrorRespon
         Err(error) => Some(Err(error)),
     });
     respond(positions.map(position_result))
+}
+
+/// A divergence is committed in the metadata first, and the replicas make the cut when they hear of it.
+async fn cut(broker: &Broker, mut truncations: Vec<PendingTruncation>) {
+    let (follower, clock) = (&broker.replicas.follower, &broker.env.clock);
+    let skips = truncations.extract_if(.., |it| matches!(it.truncation, Truncation::Skip(_)));
+    follower.truncate(skips.collect()).await;
+    let positions =
+        Vec::from_iter(truncations.iter().map(|it| (it.partition.clone(), it.position)));
+    let cuts = follower.plan_mirror_cuts(truncations).await;
+    if cuts.is_empty() {
+        return;
+    }
+    let broker_epoch = broker.image().broker(broker.id).map_or(-1, |it| it.epoch);
+    let request = CutMirrorsParams { broker: broker.id, broker_epoch, cuts };
+    let deadline = clock.deadline_in(CUT_WAIT);
+    if let Err(error) = broker.controller.submit(request, deadline).await {
+        return tracing::warn!(%error, "a mirror's cut waits for the controller");
+    }
+    for (partition, before) in positions {
+        while clock.now() < deadline && !partition.copy_position().is_ok_and(|it| it.end != before)
+        {
+            clock.sleep(CUT_POLL).await;
+        }
+    }
 }
 
 /// Notes what the tool says about the source, and returns the append that it asks for.
@@ -222,7 +253,8 @@ fn accept_report(
         partition.record_mirror_report(source_end, failure, broker.env.clock.now());
     }
     let (batches, source_start) = (request.batches.clone(), request.source_start);
-    Ok(MirrorAppendParams { partition, position, batches, source_start, source_end })
+    let epoch_starts = EpochStart::table_of(&request.epoch_starts);
+    Ok(MirrorAppendParams { partition, position, batches, epoch_starts, source_start, source_end })
 }
 
 fn truncation_of(request: &MirrorAppend) -> Option<Truncation> {

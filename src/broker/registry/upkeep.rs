@@ -19,20 +19,35 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// So many of the longest names fit one batch of the metadata log.
 const CONTEXTS_PER_REPORT: usize = 100;
 
+/// What the leader of `_schemas` has to do.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Upkeep {
+    /// A standby's registry may be turned on only after the fail-over, whose gap begins at the saved ids.
+    SaveIds,
+    All,
+}
+
 impl Broker {
+    fn registry_upkeep(&self) -> Option<Upkeep> {
+        if self.config.load().ottla.registry {
+            Some(Upkeep::All)
+        } else {
+            self.are_schemas_mirrored().then_some(Upkeep::SaveIds)
+        }
+    }
+
     /// Runs until the broker stops.
     pub async fn maintain_registry(self: Arc<Self>) {
         let mut applied = self.applied_metadata.applied_offset();
         while !self.stopping.is_cancelled() {
             applied.mark_unchanged();
-            // A standby's registry may be turned on only after the fail-over, whose gap begins at the saved ids.
-            if !self.config.load().ottla.registry && !self.are_schemas_mirrored() {
+            let Some(upkeep) = self.registry_upkeep() else {
                 lock(&self.registry.store).take();
                 // The sender lives in `self`, so waiting cannot fail.
                 let _ = applied.changed().await;
                 continue;
-            }
-            let Ok(commits) = self.run_registry_round().await else {
+            };
+            let Ok(commits) = self.run_registry_round(upkeep).await else {
                 self.env.clock.sleep(RETRY_PAUSE).await;
                 continue;
             };
@@ -52,7 +67,10 @@ impl Broker {
     }
 
     /// On the leader, this returns what tells of the next commit.
-    async fn run_registry_round(&self) -> Result<Option<watch::Receiver<Offset>>, ApiError> {
+    async fn run_registry_round(
+        &self,
+        upkeep: Upkeep,
+    ) -> Result<Option<watch::Receiver<Offset>>, ApiError> {
         let _pass = self.pass_test_gate().await;
         if self.schemas_leadership().and_then(|(leader, _)| leader) != Some(self.id) {
             self.set_registry_failure(None);
@@ -60,7 +78,7 @@ impl Broker {
         }
         let store = self.schema_store()?;
         let commits = store.commits();
-        if !self.config.load().ottla.registry {
+        if upkeep == Upkeep::SaveIds {
             self.save_highest_schema_ids().await?;
             return Ok(Some(commits));
         }

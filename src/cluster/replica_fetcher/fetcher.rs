@@ -28,13 +28,13 @@ use ottla_protocol::batch::BatchHeader;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::fetch_session::FetchSession;
 use ottla_protocol::messages::fetch::{
-    EpochEndOffset, FetchPartition, PartitionData, ReplicaState,
+    EpochEndOffset, EpochStart, FetchPartition, PartitionData, ReplicaState,
 };
 use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_protocol::wire::ResponseRecords;
 use ottla_replica::{
-    FetchPosition, FollowerStep, LAST_RESPONSE, LeaderRecords, Partition, PendingTruncation,
-    Reliance, SourceGaps, Truncation, decode_epoch_starts, encode_reliance,
+    CompactedAgainst, FetchPosition, FollowerStep, LAST_RESPONSE, LeaderRecords, Partition,
+    PendingTruncation, SourceGaps, Truncation, encode_compacted_against,
 };
 
 /// Later releases must keep serving this version, or a rolling upgrade would stop replication.
@@ -310,7 +310,7 @@ impl Fetcher {
             current_leader_epoch: position.leader_epoch.0,
             fetch_offset: position.end_offset,
             last_fetched_epoch: position.last_epoch.map_or(-1, |epoch| epoch.0),
-            relied_on: encode_reliance(awaited),
+            compacted_against: encode_compacted_against(awaited),
             log_start_offset: start_offset,
             partition_max_bytes: config.replication.replica_fetch_max_bytes,
             high_watermark: if wants_high_watermark { high_watermark } else { Offset::MAX },
@@ -422,7 +422,7 @@ impl Fetcher {
         let Some(followed) = self.partitions.get_mut(&key) else { return true };
         let partition = followed.partition.clone();
         let follower = &self.context.replicas.follower;
-        if self.applied_response.is_some() && !is_plain_sequel(position, data, batches) {
+        if self.applied_response.is_some() && !continues_plainly(position, data, batches) {
             followed.position = None;
             return true;
         }
@@ -493,7 +493,7 @@ fn find_truncation(
 
 /// Whether `data` is harmless even if the leader has not read it at `position`: it continues the log
 /// there without a gap, or only pauses the partition.
-fn is_plain_sequel(position: FetchPosition, data: &PartitionData, batches: &Bytes) -> bool {
+fn continues_plainly(position: FetchPosition, data: &PartitionData, batches: &Bytes) -> bool {
     match ErrorCode::check(data.error_code) {
         Ok(()) => {
             first_offset(batches, position) == position.end_offset
@@ -507,10 +507,10 @@ fn is_plain_sequel(position: FetchPosition, data: &PartitionData, batches: &Byte
 
 /// The leader leaves out what concerns no offset from the fetch offset on.
 fn gaps_of(data: &PartitionData) -> SourceGaps {
-    let EpochEndOffset { epoch, end_offset } = data.relied_on;
+    let EpochEndOffset { epoch, end_offset } = data.compacted_against;
     let epoch = (epoch >= 0).then_some(LeaderEpoch(epoch));
-    let reliance = Reliance { until: end_offset.max(0), epoch };
-    SourceGaps { reliance, epoch_starts: decode_epoch_starts(&data.epoch_starts) }
+    let compacted_against = CompactedAgainst { until: end_offset.max(0), epoch };
+    SourceGaps { compacted_against, epoch_starts: EpochStart::table_of(&data.epoch_starts) }
 }
 
 /// Whether the error only says that one of the two brokers has not applied a change yet.

@@ -202,7 +202,7 @@ fn the_wait_names_the_missing_node_and_the_command_that_ends_it() {
 #[test]
 fn only_an_unclean_election_prefers_a_shorter_log_that_has_all_its_keys() {
     use LogCompleteness::{Complete, Incomplete, Unknown};
-    // Node 2 has more than node 1, but lacks records that its compaction has relied on.
+    // Node 2 has more than node 1, but lacks records that it was compacted against.
     for (shorter, is_unclean, leader) in
         [(Complete, true, 1), (Incomplete, true, 2), (Unknown, true, 2), (Complete, false, 2)]
     {
@@ -569,4 +569,5 @@ fn a_partition_that_is_added_after_a_recovery_skips_the_epochs_of_one_that_was_l
     // One that was added after an earlier recovery may have been lost too.
     assert!(fixture.partition().leader_epoch > LeaderEpoch(0));
     assert_eq!(added.leader_epoch.0, fixture.partition().leader_epoch.0 + 1_000);
+    assert_eq!(added.first_epoch, added.leader_epoch);
 }

@@ -1,10 +1,12 @@
 //! Declaring, opening and closing the copies of another cluster's topics.
 
 use super::*;
+use crate::CutMirrorsParams;
 use crate::error::MirrorError;
 use MirrorChange::{Close, CutOver, Declare, FailOver};
 use ottla_metadata::MetadataDelta;
 use ottla_protocol::messages::ottla_mirror::{SourcePartition, SourceTopic};
+use ottla_protocol::messages::registration::RequestedCut;
 use ottla_protocol::records::metadata::{ConfigRecord, RemoteStateRecord};
 
 fn source(name: &str, id: u128, epochs: &[i32]) -> SourceTopic {
@@ -188,4 +190,57 @@ fn only_a_fail_over_of_the_schemas_skips_the_ids_that_may_not_have_arrived() {
         let mut ids = fixture.image().highest_schema_ids();
         assert_eq!(ids.find(|(context, _)| **context == *".").unwrap().1, highest);
     }
+}
+
+impl ControllerFixture {
+    /// Asks as the leader of `t-0`, who is `epochs_behind`. Returns the epoch and offset of each cut.
+    fn cut_mirror(&mut self, offset: i64, epochs_behind: i32) -> Vec<(i32, i64)> {
+        let partition = |it: &Self| it.image().topic("t").unwrap().partitions[&0].clone();
+        let cut = RequestedCut {
+            topic_id: Uuid::from_u128(1 << 64),
+            partition: 0,
+            leader_epoch: partition(self).leader_epoch.0 - epochs_behind,
+            offset,
+        };
+        let (broker, broker_epoch) = (BrokerId(1), self.broker(1).epoch);
+        let request = CutMirrorsParams { broker, broker_epoch, cuts: vec![cut] };
+        assert_eq!(self.submit(request.clone()), Ok(true));
+        assert_eq!(self.decide(&request).1, [], "a repeat changes nothing");
+        let cuts = partition(self).mirror.as_ref().unwrap().cuts.clone();
+        cuts.iter().map(|it| (it.leader_epoch, it.offset)).collect()
+    }
+}
+
+#[test]
+fn a_cut_begins_an_epoch_and_outlasts_an_opening_unless_a_lower_one_follows() {
+    let mut fixture = ControllerFixture::without_settings(1);
+    fixture.mirror(Declare, &[0]);
+    assert_eq!(fixture.cut_mirror(50, 1), [], "a deposed leader cuts nothing");
+    assert_eq!(fixture.cut_mirror(50, 0), [(1_001, 50)]);
+    assert_eq!(fixture.cut_mirror(70, 0), [(1_001, 50), (1_002, 70)]);
+    assert_eq!(fixture.cut_mirror(60, 0), [(1_001, 50), (1_003, 60)]);
+    fixture.mirror(FailOver, &[]);
+    assert_eq!(fixture.cut_mirror(10, 0), [(1_001, 50), (1_003, 60)], "an open topic is not cut");
+    fixture.mirror(Close, &[0]);
+    assert_eq!(fixture.cut_mirror(55, 0), [(1_001, 50), (1_006, 55)]);
+}
+
+#[test]
+fn the_oldest_cuts_are_merged_at_the_lowest_offset() {
+    let mut fixture = ControllerFixture::without_settings(1);
+    fixture.mirror(Declare, &[0]);
+    for offset in 1..70 {
+        fixture.cut_mirror(offset, 0);
+    }
+    let cuts = fixture.cut_mirror(70, 0);
+    assert_eq!((cuts.len(), cuts[0], cuts[1]), (64, (1_007, 1), (1_008, 8)));
+}
+
+#[test]
+fn no_cut_is_committed_while_a_node_of_the_previous_release_is_registered() {
+    let mut fixture = ControllerFixture::without_settings(1);
+    fixture.submit(remote_registration(2, 1)).unwrap();
+    let (broker, broker_epoch) = (BrokerId(1), fixture.broker(1).epoch);
+    let result = fixture.submit(CutMirrorsParams { broker, broker_epoch, cuts: Vec::new() });
+    assert_eq!(result, Err(MirrorError::OldNode(BrokerId(2)).into()));
 }

@@ -31,7 +31,7 @@ pub(super) enum RestoreKind {
     /// The cluster is new, and gets everything.
     Rebuild,
     /// The cluster's own metadata has gone back in time. It gets the topics that it lacks.
-    Regain,
+    OlderDisks,
     /// `--open`
     Open,
 }
@@ -77,7 +77,7 @@ pub(super) fn check_authorizer(image: &Image, config: &BrokerConfig) -> Result<(
 impl RestorePlan<'_> {
     /// Takes what applies of a snapshot.
     pub fn add_snapshot(&mut self, records: Vec<MetadataRecord>) {
-        if self.kind == RestoreKind::Regain {
+        if self.kind == RestoreKind::OlderDisks {
             let own = super::snapshot::snapshot_records(self.current);
             own.filter(|it| !is_about_access(it)).for_each(|it| self.target.apply_record(&it));
         }
@@ -102,7 +102,7 @@ impl RestorePlan<'_> {
                         REMOTE_STORAGE_KEY => self.target.is_tiered(&it.resource_name),
                         // A mistake in these may be why the disks were put back. `keep_cleanups` follows.
                         "retention.ms" | "retention.bytes" | "cleanup.policy"
-                            if self.is_regained(&it.resource_name) =>
+                            if self.is_missing_from_older_disks(&it.resource_name) =>
                         {
                             true
                         }
@@ -112,7 +112,7 @@ impl RestorePlan<'_> {
                 }
                 MetadataRecord::Config(it) => self.takes_setting(it),
                 // Newer topics must not come back without their protection.
-                MetadataRecord::AccessControlEntry(_) if self.kind == RestoreKind::Regain => {
+                MetadataRecord::AccessControlEntry(_) if self.kind == RestoreKind::OlderDisks => {
                     self.target.topics().len() > self.current.topics().len()
                 }
                 record => self.kind == RestoreKind::Rebuild || !is_about_access(record),
@@ -124,8 +124,8 @@ impl RestorePlan<'_> {
     }
 
     /// Whether older disks may have records of the topic that are to stay.
-    fn is_regained(&self, topic: &str) -> bool {
-        self.kind == RestoreKind::Regain
+    fn is_missing_from_older_disks(&self, topic: &str) -> bool {
+        self.kind == RestoreKind::OlderDisks
             && self.current.topic(topic).is_some()
             && !self.config.remote.restore_discards_local_records
     }
@@ -147,9 +147,8 @@ impl RestorePlan<'_> {
         match (ConfigResourceType::from_number(setting.resource_type), self.kind) {
             // These are the highest schema ids.
             (Some(ConfigResourceType::BrokerLogger), _) => true,
-            (_, RestoreKind::Regain) | (Some(ConfigResourceType::Broker), RestoreKind::Open) => {
-                false
-            }
+            (_, RestoreKind::OlderDisks)
+            | (Some(ConfigResourceType::Broker), RestoreKind::Open) => false,
             (Some(ConfigResourceType::Broker), _) if !setting.resource_name.is_empty() => {
                 let (broker, key) = (&*setting.resource_name, &*setting.name);
                 tracing::warn!(broker, key, "a setting of a single broker is not restored");

@@ -64,7 +64,7 @@ impl<'r> Restore<'r> {
         let is_same_cluster = owner.cluster_id == **cluster_id;
         let kind = match current.remote().generation {
             _ if config.remote.read_only => RestoreKind::Open,
-            1.. if is_same_cluster => RestoreKind::Regain,
+            1.. if is_same_cluster => RestoreKind::OlderDisks,
             _ => RestoreKind::Rebuild,
         };
         // Only a single node has registered its broker by now.
@@ -137,12 +137,12 @@ impl<'r> Restore<'r> {
         let is_other_moment = !can_reopen(current.remote().pending_ms, keys.moment(), owner);
         // No log goes back by itself.
         match (kind, keys.moment()) {
-            (RestoreKind::Regain, Some(Moment::Generation(it)))
+            (RestoreKind::OlderDisks, Some(Moment::Generation(it)))
                 if it >= current.remote().generation =>
             {
                 Ok(())
             }
-            (RestoreKind::Regain, Some(moment)) => Err(BucketError::MomentWithDisks(moment)),
+            (RestoreKind::OlderDisks, Some(moment)) => Err(BucketError::MomentWithDisks(moment)),
             (RestoreKind::Open, _) if current.is_read_only() && is_other_moment => {
                 Err(BucketError::OpenedMoment)
             }
@@ -249,7 +249,7 @@ impl<'r> Restore<'r> {
             self.bucket.read_snapshot_at(owner, folder, keys.moment(), keys.restore_access)
         };
         let mut records = read(SnapshotFolder::Metadata).await?;
-        if records.is_empty() && kind != RestoreKind::Regain {
+        if records.is_empty() && kind != RestoreKind::OlderDisks {
             return Err(BucketError::NoSnapshot);
         }
         if kind == RestoreKind::Rebuild {

@@ -90,7 +90,7 @@ impl Takeover<'_> {
                 let params = SurveyParams { moment, scrutiny, clock, on_progress: &drop };
                 folder.survey(params).await.map(|it| it.losses.into_iter().next())
             }
-            RestoreKind::Regain | RestoreKind::Open => {
+            RestoreKind::OlderDisks | RestoreKind::Open => {
                 folder.manifest_at(moment).await.map(|_| None)
             }
         };
@@ -145,8 +145,8 @@ impl Takeover<'_> {
             plan.current.topics().by_id(topic.id).and_then(|it| it.partition(source.index));
         // Otherwise a disk may have more than the bucket, and only the leader can tell.
         let is_lost = plan.kind == RestoreKind::Rebuild && current.is_none();
-        let keeps_local_records =
-            plan.kind == RestoreKind::Regain && !plan.config.remote.restore_discards_local_records;
+        let keeps_local_records = plan.kind == RestoreKind::OlderDisks
+            && !plan.config.remote.restore_discards_local_records;
         change.note_takeover(keeps_local_records && !topic.is_internal());
         if is_lost {
             // The source of a closed mirror sends the markers, or else its opening writes them.
@@ -164,7 +164,12 @@ impl Takeover<'_> {
         }
         let manifest = change.manifest();
         let aborted_txns = manifest.aborts_since_restore().copied().collect();
-        let end = PartitionEnd::of(manifest, manifest.stamp.leader_epoch);
+        let mut end = PartitionEnd::of(manifest, manifest.stamp.leader_epoch);
+        // The first leader makes the cuts that the bucket has missed.
+        let cut_epoch = LeaderEpoch(manifest.cut_epoch);
+        if let Some(cut) = topic.partition(source.index).and_then(|it| it.cut_after(cut_epoch)) {
+            end.point = end.point.cut_at(manifest.cut_offset_for(cut.offset));
+        }
         Ok(PartitionEnd { aborted_txns, txn_ids, newest_ms, ..end })
     }
 
@@ -198,7 +203,7 @@ impl Takeover<'_> {
         owner: &Owner,
     ) -> Result<ManifestChange<'a>, BucketError> {
         let (manifest, precondition) = match folder.manifest_to_swap().await {
-            // The look for losses has let this pass.
+            // `find_loss` has already accepted this missing manifest, so start with an empty one.
             Err(error) if error.is_loss() => (Manifest::default(), Precondition::None),
             result => result?,
         };

@@ -98,7 +98,7 @@ fn new_defaults_never_shorten_a_retention() {
 fn older_metadata_does_not_end_a_topics_tiering() {
     let own = image("t:remote.storage.enable=false t:remote.log.delete.on.disable=true");
     let newer = image("t:remote.storage.enable=true");
-    assert!(restore(RestoreKind::Regain, &own, &newer, None).is_tiered("t"));
+    assert!(restore(RestoreKind::OlderDisks, &own, &newer, None).is_tiered("t"));
 }
 
 #[test]
@@ -111,6 +111,6 @@ fn the_nodes_of_a_restored_cluster_are_not_retired() {
 #[test]
 fn older_disks_take_no_setting_that_would_delete_their_records() {
     let newer = image("t:retention.ms=1 t:cleanup.policy=compact t:segment.ms=9");
-    let target = restore(RestoreKind::Regain, &image(""), &newer, None);
+    let target = restore(RestoreKind::OlderDisks, &image(""), &newer, None);
     assert_eq!(target.topic_configs("t"), image("t:segment.ms=9").topic_configs("t"));
 }

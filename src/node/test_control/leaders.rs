@@ -11,8 +11,8 @@ use ottla_base::common::{LeaderEpoch, Offset, TopicPartition};
 use ottla_broker::Broker;
 use ottla_protocol::batch::{self, BatchHeader, Record, RecordHeader};
 use ottla_replica::{
-    FetchParams, FetchPartition, FetchReader, IsolationLevel, LogReadInfo, Reliance, ReplicaError,
-    TopicRef,
+    CompactedAgainst, FetchParams, FetchPartition, FetchReader, IsolationLevel, LogReadInfo,
+    ReplicaError, TopicRef,
 };
 
 const FETCH_BYTES: i32 = 256 << 10;
@@ -83,7 +83,7 @@ impl Leader {
             partition_max_bytes: FETCH_BYTES,
             current_leader_epoch: None,
             last_fetched_epoch: None,
-            reliance: Reliance::NONE,
+            compacted_against: CompactedAgainst::NONE,
             log_start_offset: -1,
             high_watermark: Offset::MAX,
             reported: None,

@@ -1,6 +1,7 @@
 //! Fetch (key 1). This is a hot path, so large record sets go into the response without a copy.
 
 use crate::dsl::messages;
+use ottla_base::common::{EpochStarts, LeaderEpoch};
 
 messages! {
     /// `is_repair` is Ottla's own field. With it, a replica asks any other one, leader or not, for
@@ -35,7 +36,7 @@ messages! {
     }
 
     /// `last_batch_crc` is Ottla's own field, read by controllers only. It is the checksum of the
-    /// batch of metadata that ends at `fetch_offset`, or -1. So is `relied_on`, with which a follower
+    /// batch of metadata that ends at `fetch_offset`, or -1. So is `compacted_against`, with which a follower
     /// asks whether the leader has the records beyond its end that its gaps have given way to.
     struct FetchPartition {
         partition: int32, "0+";
@@ -47,7 +48,7 @@ messages! {
         replica_directory_id: uuid, "17+", tag 0;
         high_watermark: int64, "18+", tag 1 = i64::MAX;
         last_batch_crc: int64, "17+", tag 20000 = -1;
-        relied_on: EpochEndOffset, "17+", tag 20011;
+        compacted_against: EpochEndOffset, "17+", tag 20011;
     }
 
     struct ForgottenTopic {
@@ -73,7 +74,7 @@ messages! {
         partitions: [PartitionData], "0+";
     }
 
-    /// `purged_below` and `relied_on` are Ottla's own fields, sent to followers only. Compaction has
+    /// `purged_below` and `compacted_against` are Ottla's own fields, sent to followers only. Compaction has
     /// removed tombstones or markers below the first from the leader's log, and other records in
     /// favour of some below the second. So is `epoch_starts`, which has the leader epoch of each offset
     /// from its first entry on, for the gaps among the records.
@@ -87,7 +88,7 @@ messages! {
         current_leader: LeaderIdAndEpoch, "12+", tag 1;
         snapshot_id: SnapshotId, "12+", tag 2;
         purged_below: int64, "17+", tag 20010;
-        relied_on: EpochEndOffset, "17+", tag 20011;
+        compacted_against: EpochEndOffset, "17+", tag 20011;
         epoch_starts: [EpochStart], "17+", tag 20012;
         aborted_transactions: [AbortedTransaction], "4+", null "4+";
         preferred_read_replica: int32, "11+" = -1;
@@ -100,8 +101,8 @@ messages! {
     }
 
     struct EpochStart {
-        epoch: int32, "17+";
-        start_offset: int64, "17+";
+        epoch: int32, "0+";
+        start_offset: int64, "0+";
     }
 
     struct LeaderIdAndEpoch {
@@ -127,5 +128,18 @@ messages! {
         port: int32, "16+";
         rack: string, "16+", null "16+" = None;
         metadata_origin: uuid, "16+", tag 20000;
+    }
+}
+
+impl EpochStart {
+    #[inline]
+    pub fn list_of(starts: &EpochStarts) -> Vec<Self> {
+        let entry = |it: &(LeaderEpoch, i64)| Self { epoch: it.0.0, start_offset: it.1 };
+        starts.entries().iter().map(entry).collect()
+    }
+
+    pub fn table_of(list: &[Self]) -> EpochStarts {
+        let entries = list.iter().map(|it| (LeaderEpoch(it.epoch), it.start_offset));
+        EpochStarts::new(&Vec::from_iter(entries), 0)
     }
 }

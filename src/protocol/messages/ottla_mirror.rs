@@ -1,6 +1,7 @@
 //! OttlaMirror, the private API through which `ottla tools mirror` fills and opens copies of another
 //! cluster's topics (D47).
 
+use super::fetch::EpochStart;
 use crate::dsl::messages;
 
 /// ApiVersions lists this API only for a client with this software name.
@@ -68,7 +69,8 @@ messages! {
 
     /// The log changes only if it ends at `end_offset`, in `last_epoch`. It then either starts anew at
     /// `restart_offset`, or is cut at `cut_offset` or at the end of `cut_epoch`, or takes the
-    /// `batches` and `source_start`. `source_end` and `failure` are for monitoring.
+    /// `batches` and `source_start`. `source_end` and `failure` are for monitoring. `epoch_starts` is as
+    /// in the response to a follower's Fetch.
     struct MirrorAppend {
         topic_id: uuid, "0+";
         index: int32, "0+";
@@ -81,6 +83,7 @@ messages! {
         source_start: int64, "0+" = -1;
         source_end: int64, "0+" = -1;
         failure: text, "0+", null "0+" = None;
+        epoch_starts: [EpochStart], "0+", tag 0;
     }
 
     /// It replaces the state of an id that was last changed before `replaces_before_ms`.

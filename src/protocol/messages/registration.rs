@@ -56,6 +56,16 @@ messages! {
         health: [BrokerHealth], "2+", tag 20002;
         highest_schema_ids: [HighestSchemaId], "2+", tag 20003;
         is_draining: bool, "2+", tag 20004;
+        mirror_cuts: [RequestedCut], "2+", tag 20005;
+    }
+
+    /// Ottla's own. The leader of a closed mirror in `leader_epoch` asks for a cut at `offset`.
+    #[derive(Eq, Copy)]
+    struct RequestedCut {
+        topic_id: uuid, "2+";
+        partition: int32, "2+";
+        leader_epoch: int32, "2+";
+        offset: int64, "2+";
     }
 
     /// Ottla's own. The highest id that a context of the schema registry has given out.
@@ -95,7 +105,7 @@ messages! {
     }
 
     /// What a replica's log holds while its partition is in `leader_epoch`. `completeness` is 1 if it has
-    /// all that its compaction has relied on, -1 if not, and 0 if it is empty.
+    /// all that it was compacted against, -1 if not, and 0 if it is empty.
     struct ReplicaLog {
         topic_id: uuid, "2+";
         partition_index: int32, "2+";

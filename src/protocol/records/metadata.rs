@@ -211,6 +211,7 @@ messages! {
         wanted_replicas: int16, "0+", tag 20003;
         awaits_second_replica: bool, "0+", tag 20004;
         successors: [int32], "0+", tag 20005;
+        first_epoch: int32, "0+", tag 20006;
     }
 
     /// What the bucket had of a partition when this cluster was restored from it. No replica leads
@@ -232,6 +233,7 @@ messages! {
     /// - At `synced_ms`, the source had no record that the copy now lacks.
     /// - The records from `opening_epoch` on are this cluster's own. It is -1 while the copy is closed.
     /// - The copied records say nothing about the present producers with the `forgotten_ids`.
+    /// - The `cuts` ascend in both their epochs and their offsets.
     #[derive(Eq)]
     struct PartitionMirror {
         source_cluster_id: text, "0+";
@@ -240,6 +242,14 @@ messages! {
         synced_ms: int64, "0+";
         opening_epoch: int32, "0+" = -1;
         forgotten_ids: [ProducerIdRange], "0+";
+        cuts: [MirrorCut], "0+", tag 0;
+    }
+
+    /// The source lacks the records from `offset` on that were copied before `leader_epoch`.
+    #[derive(Eq, Copy)]
+    struct MirrorCut {
+        leader_epoch: int32, "0+";
+        offset: int64, "0+";
     }
 
     #[derive(Eq, Copy)]
@@ -431,6 +441,18 @@ messages! {
         deleted_topics: [uuid], "0+";
         purged_topics: [uuid], "0+";
         pending_ms: int64, "0+", tag 0;
+    }
+}
+
+impl RestorePoint {
+    /// What is left of the point after a mirror's cut at `offset`.
+    #[must_use]
+    pub fn cut_at(self, offset: i64) -> Self {
+        if offset < self.end_offset {
+            Self { end_offset: offset, last_epoch: -1, ..self }
+        } else {
+            self
+        }
     }
 }
 

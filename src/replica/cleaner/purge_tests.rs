@@ -4,7 +4,9 @@ use super::*;
 use crate::fetch::FetchParams;
 use crate::partition::FutureLogRead;
 use crate::testing::*;
-use crate::{FollowerStep, LeaderRecords, PendingTruncation, Reliance, SourceGaps, Truncation};
+use crate::{
+    CompactedAgainst, FollowerStep, LeaderRecords, PendingTruncation, SourceGaps, Truncation,
+};
 use ottla_base::common::{EpochStarts, LeaderEpoch, Offset, ProducerEpoch, ProducerId, TxnEnd};
 use ottla_base::env::Files;
 use ottla_protocol::batch::{BatchBuilder, BatchProducer, batches, records};
@@ -50,8 +52,10 @@ fn replicate_with_high_watermark(
     };
     let builder = batch_at(position.end_offset).leader_epoch(LeaderEpoch(0));
     let batches = &builder.build();
-    let reliance = Reliance { until: LEADER_RELIES_UNTIL, epoch: Some(LeaderEpoch(0)) };
-    let records = LeaderRecords { batches, high_watermark, start_offset: 0, gaps: reliance.into() };
+    let compacted_against =
+        CompactedAgainst { until: LEADER_RELIES_UNTIL, epoch: Some(LeaderEpoch(0)) };
+    let records =
+        LeaderRecords { batches, high_watermark, start_offset: 0, gaps: compacted_against.into() };
     assert!(node.replicas.follower.append(&partition, &mut { position }, &records));
 }
 
@@ -216,12 +220,17 @@ async fn a_removed_segment_does_not_pass_for_a_gap_of_the_leaders_compaction() {
     let (partition, follower) = (node.partition(0), &node.replicas.follower);
     let FollowerStep::Fetch { position, .. } = follower.next_step(&partition) else { panic!() };
     let batches = &record(5, "d", Some("v")).leader_epoch(LeaderEpoch(0)).build();
-    let reliance = Reliance::assumed(LEADER_RELIES_UNTIL);
-    let records =
-        LeaderRecords { batches, high_watermark: 7, start_offset: 0, gaps: reliance.into() };
+    let compacted_against = CompactedAgainst::assumed(LEADER_RELIES_UNTIL);
+    let records = LeaderRecords {
+        batches,
+        high_watermark: 7,
+        start_offset: 0,
+        gaps: compacted_against.into(),
+    };
     let mut flipped = batches.to_vec();
     *flipped.last_mut().unwrap() ^= 1;
-    let flipped = LeaderRecords { batches: &flipped.into(), gaps: reliance.into(), ..records };
+    let flipped =
+        LeaderRecords { batches: &flipped.into(), gaps: compacted_against.into(), ..records };
     assert!(!follower.append(&partition, &mut { position }, &flipped));
     assert!(matches!(follower.next_step(&partition), FollowerStep::Fetch { .. }));
     assert!(!follower.append(&partition, &mut { position }, &records));
@@ -399,8 +408,8 @@ async fn a_copy_that_is_under_way_starts_anew_if_the_leader_lacks_what_its_gaps_
         let mut params = leader.fetch_params(&[(0, 2, 1 << 20)]);
         params.reader = leader.follower_reader(3);
         params.partitions[0].last_fetched_epoch = Some(LeaderEpoch(0));
-        params.partitions[0].reliance =
-            Reliance { until: awaited.until.min(leader_end + 1), ..awaited };
+        params.partitions[0].compacted_against =
+            CompactedAgainst { until: awaited.until.min(leader_end + 1), ..awaited };
         let read = leader.replicas.reader.fetch(params).await.partitions.remove(0).result.unwrap();
         assert_eq!(read.diverging_epoch, is_lost.then_some((LeaderEpoch(0), 2)));
     }
@@ -420,7 +429,9 @@ async fn an_incomplete_copy_says_so_and_leads_all_the_same() {
     assert!(node.partition(0).is_leading());
     assert!(node.partition(0).with_log(|log| log.is_state_stored()).unwrap());
     assert_eq!(
-        node.partition(0).with_log(|log| [log.reliance().until, log.purged_below()]).unwrap(),
+        node.partition(0)
+            .with_log(|log| [log.compacted_against().until, log.purged_below()])
+            .unwrap(),
         [2, 2]
     );
 }
@@ -440,7 +451,7 @@ async fn the_follower_of_a_mirror_that_is_opened_early_awaits_nothing_more_of_th
     node.apply([role(-1)]);
     replicate_batch(&node, |_| record(1, "after a gap", Some("v")));
     node.apply([role(2)]);
-    assert_eq!(node.partition(0).with_log(|log| log.reliance().until).unwrap(), 2);
+    assert_eq!(node.partition(0).with_log(|log| log.compacted_against().until).unwrap(), 2);
 }
 
 /// A replica with a batch of epoch 0 at offset 0, and one of epoch 1 at 5. It was told the `epoch_starts`.
@@ -453,8 +464,8 @@ fn start_with_copied_gap(policy: &str, epoch_starts: EpochStarts) -> TestNode {
         panic!("the replica does not follow")
     };
     let batches = &record(5, "k", Some("v")).leader_epoch(LeaderEpoch(1)).build();
-    let reliance = Reliance { until: 6, epoch: Some(LeaderEpoch(1)) };
-    let gaps = SourceGaps { reliance, epoch_starts };
+    let compacted_against = CompactedAgainst { until: 6, epoch: Some(LeaderEpoch(1)) };
+    let gaps = SourceGaps { compacted_against, epoch_starts };
     let records = LeaderRecords { batches, high_watermark: 6, start_offset: 0, gaps };
     assert!(node.replicas.follower.append(&partition, &mut { position }, &records));
     node
@@ -484,11 +495,12 @@ async fn a_follower_gives_up_all_its_records_in_a_gap_if_nobody_knows_where_the_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_move_keeps_the_mark_of_a_mirrors_cut() {
+async fn a_move_keeps_the_epoch_of_a_mirrors_last_cut() {
     let node = start_empty(2, &[1, 2, 3]);
     replicate(&node, "k", Some("v"));
     let partition = node.partition(0);
-    partition.with_log_mut(|log| log.note_source_cut(NOW_MS).unwrap());
+    partition.with_log_mut(|log| log.set_copy_id(1));
+    partition.with_log_mut(|log| log.set_cut_epoch(Some(LeaderEpoch(9))));
     node.replicas.lifecycle.move_replica(&TopicPartition::new("t", 0), "/b").unwrap();
     let copy_step = || {
         let Ok(FutureLogRead::Chunk(chunk)) = partition.read_for_future(1 << 20, NOW_MS) else {
@@ -500,5 +512,5 @@ async fn a_move_keeps_the_mark_of_a_mirrors_cut() {
     let last = std::iter::repeat_with(copy_step).find(|it| it.batches.is_empty());
     assert!(partition.flush_caught_up_future(&last.unwrap(), &node.env.files).is_ok());
     assert!(matches!(partition.promote_future(NOW_MS, |_| Ok(()), drop), Ok(Some(()))));
-    assert!(partition.with_log(|log| log.source_cut_ms()).unwrap().is_some());
+    assert_eq!(partition.with_log(|log| log.cut_epoch()).unwrap(), LeaderEpoch(9));
 }

@@ -15,7 +15,7 @@ use crate::partition::{
 use ottla_base::common::Offset;
 use ottla_protocol::batch::{batches, records};
 use ottla_protocol::wire::ResponseRecords;
-use ottla_storage::{DiskError, LogClientError, LogSlices, ReadPlan, Reliance};
+use ottla_storage::{CompactedAgainst, DiskError, LogClientError, LogSlices, ReadPlan};
 
 /// Headers are read on the connection's thread, so only this far where they may come from the disk.
 const COLD_BYTES_MAX: usize = 1 << 20;
@@ -79,7 +79,7 @@ impl BatchReadParams {
             current_leader_epoch: None,
             last_fetched_epoch: None,
             log_start_offset: -1,
-            reliance: Reliance::NONE,
+            compacted_against: CompactedAgainst::NONE,
             high_watermark: Offset::MAX,
         };
         match partition.plan_read(&params, None) {

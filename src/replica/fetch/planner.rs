@@ -15,7 +15,7 @@ use crate::partition::{
 };
 use crate::topics::TopicRef;
 use ottla_base::common::{LeaderEpoch, Offset};
-use ottla_storage::{DiskError, ReadPlan, Reliance};
+use ottla_storage::{CompactedAgainst, DiskError, ReadPlan};
 
 /// A task yields after 128 units of tokio's budget, and locating records takes one.
 const IDLE_READS_PER_BUDGET_UNIT: usize = 16;
@@ -48,7 +48,7 @@ pub struct FetchPartition {
     /// The epoch of the record before `fetch_offset`, if the client sent one (KIP-595).
     pub last_fetched_epoch: Option<LeaderEpoch>,
     /// What a follower's gaps have given way to, if that lies beyond its end.
-    pub reliance: Reliance,
+    pub compacted_against: CompactedAgainst,
     /// A follower's log start offset, or -1.
     pub log_start_offset: Offset,
     /// The fetch of a follower ends once the high watermark is above this (KIP-1166).
@@ -77,7 +77,7 @@ impl FetchPartition {
             current_leader_epoch: self.current_leader_epoch,
             last_fetched_epoch: self.last_fetched_epoch,
             log_start_offset: self.log_start_offset,
-            reliance: self.reliance,
+            compacted_against: self.compacted_against,
             high_watermark: self.high_watermark,
         }
     }

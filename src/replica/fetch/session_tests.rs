@@ -1,7 +1,7 @@
 //! Tests of incremental fetch sessions (KIP-227, C016).
 
 use super::*;
-use crate::Reliance;
+use crate::CompactedAgainst;
 use crate::error::ReplicaError;
 use crate::partition::LogReadInfo;
 use ottla_base::common::Offset;
@@ -24,7 +24,7 @@ fn fetch_partition(partition: i32, fetch_offset: Offset) -> FetchPartition {
         partition_max_bytes: 1000,
         current_leader_epoch: None,
         last_fetched_epoch: None,
-        reliance: Reliance::NONE,
+        compacted_against: CompactedAgainst::NONE,
         log_start_offset: -1,
         high_watermark: Offset::MAX,
         reported: None,

@@ -197,7 +197,7 @@ mod tests {
     use crate::testing::*;
     use ottla_base::env::{FileOp, Files, SimFiles};
     use ottla_protocol::records::metadata::MetadataRecord;
-    use ottla_storage::{LogDirOptions, Reliance};
+    use ottla_storage::{CompactedAgainst, LogDirOptions};
 
     async fn started_node(disk: &SimFiles) -> TestNode {
         let options = LogDirOptions { reserve_bytes: Some(1 << 20), ..LogDirOptions::default() };
@@ -252,9 +252,13 @@ mod tests {
         let FollowerStep::Fetch { position, .. } = partition.next_follower_step() else {
             panic!("no fetch")
         };
-        let (batches, reliance) = (&batch(&["v"]), Reliance::NONE);
-        let records =
-            LeaderRecords { batches, high_watermark: 0, start_offset: 0, gaps: reliance.into() };
+        let (batches, compacted_against) = (&batch(&["v"]), CompactedAgainst::NONE);
+        let records = LeaderRecords {
+            batches,
+            high_watermark: 0,
+            start_offset: 0,
+            gaps: compacted_against.into(),
+        };
         disk.set_free_bytes(5 << 18);
         assert!(partition.append_replicated(position, &records, 0).is_err_and(|it| it.is_full()));
         assert_eq!(node.append(batch(&["v"])).await, 0);

@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::moves::MoveProgress;
 use super::tests::{commit_assignments, values};
 use crate::testing::*;
-use crate::{FollowerStep, PendingTruncation, Reliance, Truncation};
+use crate::{CompactedAgainst, FollowerStep, PendingTruncation, Truncation};
 use ottla_base::common::TopicPartition;
 use ottla_base::env::Files;
 use ottla_metadata::{LOST_DIRECTORY_ID, PartitionRegistration};
@@ -152,7 +152,7 @@ fn follower() -> TestNode {
     let compaction = config_record("t", "cleanup.policy", Some("compact"));
     node.apply([topic_record(), compaction, partition_record(1, 0, 2, &[1, 2])]);
     node.partition(0).with_log_mut(|log| {
-        log.append_copied(&batch(&["a", "b"]), &Reliance::NONE.into(), NOW_MS).unwrap();
+        log.append_copied(&batch(&["a", "b"]), &CompactedAgainst::NONE.into(), NOW_MS).unwrap();
     });
     node
 }

@@ -17,7 +17,7 @@ use ottla_base::env::{FileOp, Files, SimFiles};
 use ottla_config::TopicConfig;
 use ottla_metadata::{Image, LOST_DIRECTORY_ID};
 use ottla_protocol::records::metadata::{ConfigRecord, MetadataRecord, PartitionChangeRecord};
-use ottla_storage::Reliance;
+use ottla_storage::CompactedAgainst;
 
 const DIRS: [&str; 2] = ["/a", "/b"];
 
@@ -264,7 +264,7 @@ async fn a_copy_that_is_longer_than_a_replicated_log_is_not_continued_after_a_re
         let mut node = two_dirs();
         node.apply(records());
         node.partition(0).with_log_mut(|log| {
-            log.append_copied(&batch(&["a"]), &Reliance::NONE.into(), NOW_MS).unwrap()
+            log.append_copied(&batch(&["a"]), &CompactedAgainst::NONE.into(), NOW_MS).unwrap()
         });
         node.replicas.lifecycle.move_replica(&name(0), "/b").unwrap();
         assert_eq!(node.replicas.mover.advance_move(&node.partition(0)), MoveProgress::Copying);
@@ -286,8 +286,9 @@ async fn a_compacted_copy_with_a_hole_from_a_power_loss_is_not_continued() {
     node.create_topic("t", 1, 1, &configs);
     for offset in [0_i64, 2, 3, 4] {
         let moved = [&offset.to_be_bytes(), &batch(&["a"])[8..]].concat().into();
-        node.partition(0)
-            .with_log_mut(|log| log.append_copied(&moved, &Reliance::NONE.into(), NOW_MS).unwrap());
+        node.partition(0).with_log_mut(|log| {
+            log.append_copied(&moved, &CompactedAgainst::NONE.into(), NOW_MS).unwrap()
+        });
     }
     node.replicas.lifecycle.move_replica(&name(0), "/b").unwrap();
     for _ in 0..4 {
@@ -311,7 +312,7 @@ fn moving_follower() -> TestNode {
     let mut node = two_dirs();
     node.apply([topic_record(), partition_record(1, 0, 2, &[1, 2])]);
     node.partition(0).with_log_mut(|log| {
-        log.append_copied(&batch(&["a"]), &Reliance::NONE.into(), NOW_MS).unwrap()
+        log.append_copied(&batch(&["a"]), &CompactedAgainst::NONE.into(), NOW_MS).unwrap()
     });
     node.replicas.lifecycle.move_replica(&name(0), "/b").unwrap();
     assert_eq!(node.replicas.mover.advance_move(&node.partition(0)), MoveProgress::Copying);
@@ -354,7 +355,7 @@ async fn a_replica_stays_damaged_across_restarts_until_it_is_repaired() {
     };
     let mut node = start(Files::Sim(Default::default()));
     node.partition(0).with_log_mut(|log| {
-        log.append_copied(&batch(&["a", "b"]), &Reliance::NONE.into(), NOW_MS).unwrap()
+        log.append_copied(&batch(&["a", "b"]), &CompactedAgainst::NONE.into(), NOW_MS).unwrap()
     });
     for _ in 0..2 {
         node.replicas.lifecycle.close(7).unwrap();

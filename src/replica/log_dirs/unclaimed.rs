@@ -21,8 +21,8 @@ use super::directories::{LogDirectories, NO_DIR};
 use super::directory::{ManagedLogDir, is_assigned_directory};
 use super::shutdown::CleanShutdown;
 use crate::partition::{FutureLog, LogPolicy, PartitionLogs, Refill, SharedLogConfig, Writer};
-use ottla_base::common::{CompactSort, LeaderEpoch, Offset, TopicId, TopicPartition};
-use ottla_metadata::{Image, LOST_DIRECTORY_ID, MetadataDelta, TopicImage};
+use ottla_base::common::{CompactSort, Offset, TopicId, TopicPartition};
+use ottla_metadata::{Image, LOST_DIRECTORY_ID, MetadataDelta, PartitionRegistration, TopicImage};
 use ottla_protocol::batch::BatchHeader;
 use ottla_storage::{Cut, CutCause, Log};
 
@@ -305,12 +305,9 @@ pub struct LogClaim<'a> {
     pub has_other_leader: bool,
     /// A reassignment is adding the replica.
     pub is_adding: bool,
-    pub is_restored: bool,
     /// The partition has just been created, so a log of its name is of one that a restore has lost.
     pub is_created: bool,
-    /// See [`ottla_metadata::PartitionRegistration::restart_epoch`].
-    pub has_restarted: bool,
-    pub epoch_floor: LeaderEpoch,
+    pub partition: &'a PartitionRegistration,
 }
 
 impl LogClaim<'_> {
@@ -378,19 +375,20 @@ impl LogClaim<'_> {
         let is_refilled = self.policy.can_reconcile(current.map(|it| &*it.log));
         let Some(UnclaimedLog { log, damaged_from, .. }) = current else {
             // The first log after a restore has lost nothing, and its restore point has it wait.
-            let is_first = !self.is_startup || (self.is_restored && self.assigned_id.is_nil());
+            let is_restored = self.partition.restore_point.is_some();
+            let is_first = !self.is_startup || (is_restored && self.assigned_id.is_nil());
             return (is_refilled && !is_first).then_some(0);
         };
-        // A source may have had the log cut on purpose, and sends what else it lacks.
+        // A mirror is incomplete until it has caught up with its source.
         let has_source = self.policy.writer == Writer::Source;
-        let relies_on_bucket = is_refilled && !has_source;
-        let may_be_short = relies_on_bucket
-            && (log.has_cut_torn_write() || log.is_incomplete() || self.is_dir_gone());
+        let lacks_values = log.is_incomplete() && !has_source;
+        let may_be_short =
+            is_refilled && (log.has_cut_torn_write() || lacks_values || self.is_dir_gone());
         let Some(from) = damaged_from.or(may_be_short.then(|| log.end_offset())) else {
-            // Only an uploader flushes first. A follower may have crashed before it became the sole replica.
-            let may_have_followed =
-                self.has_several_brokers && log.follows_crash() && log.source_cut_ms().is_none();
-            return (relies_on_bucket && may_have_followed).then(|| log.end_offset());
+            // Only the leader syncs before an upload, so a former follower may have less than the bucket
+            // after a power loss.
+            let may_have_followed = self.has_several_brokers && log.follows_crash();
+            return (is_refilled && may_have_followed).then(|| log.end_offset());
         };
         tracing::warn!(partition = %self.name, from, "a sole replica may have lost records");
         (is_refilled || has_source).then_some(from)
@@ -401,7 +399,7 @@ impl LogClaim<'_> {
         match self.assigned_index() {
             Some(dir_index) => self.log_dirs.is_offline(dir_index),
             None if is_assigned_directory(self.assigned_id) => true,
-            None if self.has_restarted => false,
+            None if self.partition.restart_epoch().is_some() => false,
             // An existing replica whose directory was never reported could be anywhere.
             None => self.is_startup && (has_missing_dir || self.log_dirs.has_offline_dirs()),
         }
@@ -418,13 +416,15 @@ impl LogClaim<'_> {
     ) -> (Option<UnclaimedLog>, Option<UnclaimedLog>) {
         let is_this_topic = |log: &UnclaimedLog| {
             let is_other_copy = log.log.copy_id().is_some_and(|id| Some(id) < self.policy.copy_id);
+            let is_left_over = self.is_created
+                || log.log.last_epoch().is_some_and(|it| self.partition.is_newer_than(it));
             !is_other_copy
-                && !self.is_created
+                && !is_left_over
                 && log.topic_id.map_or(self.is_startup, |id| id.is_near_match(self.topic_id))
         };
         // The stale logs belong to a topic of the same name that was deleted during downtime.
         logs.extract_if(.., |log| !is_this_topic(log)).for_each(|stale| self.discard(&stale, None));
-        if self.epoch_floor.0 > 0 {
+        if self.partition.epoch_floor().0 > 0 {
             self.set_aside_given_up(&mut logs);
         }
         let mut futures = Vec::from_iter(logs.extract_if(.., |log| log.is_future));
@@ -497,9 +497,9 @@ impl LogClaim<'_> {
             // The new log gets old epochs too, if a copy from outside fills it.
             let is_refilled =
                 is_assigned(it) && (self.policy.has_outside_copy() || it.log.copy_id().is_some());
-            it.log.last_epoch().is_some_and(|last| last < self.epoch_floor)
+            it.log.last_epoch().is_some_and(|last| last < self.partition.epoch_floor())
                 && !is_refilled
-                && (self.has_restarted || (has_assigned && !is_assigned(it)))
+                && (self.partition.restart_epoch().is_some() || (has_assigned && !is_assigned(it)))
         };
         for mut returned in logs.extract_if(.., is_given_up) {
             self.log_dirs.set_aside_log(returned.dir_index, &self.name, &mut returned.log);

@@ -8,7 +8,7 @@ use super::transition::Event;
 use super::waiters::PendingWakeups;
 use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_base::{invariant, reached};
-use ottla_storage::{Cut, CutCause, CutOutcome, DiskError, LocalBase, Log, Sequel};
+use ottla_storage::{Cut, CutCause, CutOutcome, DiskError, LocalBase, Log, SourceOffsets};
 
 /// Why a log has to be cut. Its source is its leader, the bucket or a mirror's source.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,11 +53,13 @@ pub struct TruncationProgress {
 
 /// What the planner needs to know besides the log.
 #[derive(Clone, Copy)]
-struct Standing {
+struct CutContext {
     committed_offset: Offset,
     is_elected: bool,
     is_replicated: bool,
     is_closed: bool,
+    /// The partition's record has a cut at offset 0, so no replica has any record that this one lacks.
+    is_emptied: bool,
 }
 
 struct CutPlan {
@@ -66,19 +68,19 @@ struct CutPlan {
     damaged_from: Option<Offset>,
 }
 
-fn plan_cut(log: &Log, truncation: &Truncation, standing: Standing) -> Result<CutPlan, DiskError> {
+fn plan_cut(log: &Log, truncation: &Truncation, context: CutContext) -> Result<CutPlan, DiskError> {
     let damaged_from = log.damaged_from();
     Ok(match *truncation {
         Truncation::Diverged { epoch, end_offset } => {
-            plan_divergence(log, shared_end(log, epoch, end_offset), standing)?
+            plan_divergence(log, shared_end(log, epoch, end_offset), context)?
         }
-        Truncation::DivergedAt(offset) => plan_divergence(log, offset, standing)?,
+        Truncation::DivergedAt(offset) => plan_divergence(log, offset, context)?,
         Truncation::Refetch(offset) => {
             let offset = log.refetch_offset(offset);
             // A sole replica has no election that would remind it of an unfinished download.
-            let unfinished = (!standing.is_replicated).then_some(offset);
+            let unfinished = (!context.is_replicated).then_some(offset);
             // A complete copy that its leader cannot continue may be the last to have some keys.
-            let is_outrun = !standing.is_elected
+            let is_outrun = !context.is_elected
                 && log.purged_below() > log.end_offset()
                 && !log.is_incomplete();
             CutPlan {
@@ -95,25 +97,26 @@ fn plan_cut(log: &Log, truncation: &Truncation, standing: Standing) -> Result<Cu
     })
 }
 
-/// The records from `offset` on are lost. If compaction has relied on them, the rest is fetched whole.
-fn plan_divergence(log: &Log, offset: Offset, standing: Standing) -> Result<CutPlan, DiskError> {
-    let is_committed = offset < standing.committed_offset;
+/// The records from `offset` on are lost. If the log was compacted against them, the rest is fetched whole.
+fn plan_divergence(log: &Log, offset: Offset, context: CutContext) -> Result<CutPlan, DiskError> {
+    let is_committed = offset < context.committed_offset;
     // The next leader of a mirror copies again what the last one had not committed.
-    let comes_back = standing.is_closed && !standing.is_elected && !is_committed;
-    let sequel = if comes_back { Sequel::of_same_log(0) } else { Sequel::NONE };
+    let comes_back = context.is_closed && !context.is_elected && !is_committed;
+    let source = if comes_back { SourceOffsets::of_same_log(0) } else { SourceOffsets::NONE };
     // A damaged replica's high watermark has sunk with its log.
     let is_kept = is_committed || log.damaged_from().is_some();
     let cause = if is_kept { CutCause::Committed } else { CutCause::Unconfirmed };
-    if !loses_keys(log, offset, sequel) {
+    if !loses_keys(log, offset, source) {
         let cut = cut_end(log, log.end_after_cut(offset)?, cause);
         // A mirror's follower stays in the ISR through a cut, and must not lead without what lies below
         // `offset`, or with offsets that it has deleted.
         let is_short = |end: &Offset| *end < offset || log.has_deleted(*end);
-        let given_up = Some(cut.end_offset()).filter(|end| is_short(end) && !standing.is_elected);
+        let has_source = !context.is_elected && !context.is_emptied;
+        let given_up = Some(cut.end_offset()).filter(|end| has_source && is_short(end));
         let damaged_from = log.damaged_from().into_iter().chain(given_up).min();
         return Ok(CutPlan { cut, damaged_from });
     }
-    if standing.is_elected {
+    if context.is_elected {
         // It has nobody to hand over to while it counts as damaged, so it starts over at once.
         let cut = cut_end(log, 0, CutCause::Committed);
         return Ok(CutPlan { cut, damaged_from: log.damaged_from() });
@@ -121,8 +124,8 @@ fn plan_divergence(log: &Log, offset: Offset, standing: Standing) -> Result<CutP
     Ok(CutPlan { cut: cut_end(log, offset, cause), damaged_from: Some(log.segment_base_for(0)) })
 }
 
-fn loses_keys(log: &Log, offset: Offset, sequel: Sequel) -> bool {
-    log.as_copy().below(offset).completeness(sequel).is_lacking()
+fn loses_keys(log: &Log, offset: Offset, source: SourceOffsets) -> bool {
+    log.as_copy().below(offset).completeness(source).is_lacking()
 }
 
 /// If this log does not have the source's epoch, it is cut to the end of the one before, and the next
@@ -143,26 +146,8 @@ fn cut_end(log: &Log, offset: Offset, cause: CutCause) -> Cut {
     Cut::End { offset: if is_evicted { offset.min(log.start_offset()) } else { offset }, cause }
 }
 
-/// A mirror's backup keeps the records that are cut until it is replaced, so the log notes that they were
-/// not lost. Without room for that, a crash may bring them back as if the cut had not been made.
-fn cut_log(
-    log: &mut Log,
-    plan: &CutPlan,
-    standing: Standing,
-    now_ms: i64,
-) -> Result<CutOutcome, DiskError> {
-    let outcome = log.cut(&plan.cut, now_ms)?;
-    let is_divergence = matches!(plan.cut, Cut::End { cause, .. } if cause != CutCause::Refetch);
-    let is_sole_mirror = standing.is_closed && !standing.is_replicated;
-    if is_sole_mirror && is_divergence && matches!(outcome, CutOutcome::Done) {
-        log.note_source_cut(now_ms)
-            .or_else(|it| if it.is_transient() { Ok(()) } else { Err(it) })?;
-    }
-    Ok(outcome)
-}
-
 impl Partition {
-    /// From where an elected replica gives up its records for a divergence, whether they are evicted or not.
+    /// From where the leader of a mirror gives up its records for a divergence, evicted or not.
     /// Returns `None` for any other `truncation`, or if the replica has left `position`.
     pub(crate) fn find_divergence(
         &self,
@@ -178,7 +163,10 @@ impl Partition {
                     return Ok(None);
                 }
             };
-            Ok(Some(if loses_keys(log, offset, Sequel::NONE) {
+            if offset >= log.end_offset() {
+                return Ok(None);
+            }
+            Ok(Some(if loses_keys(log, offset, SourceOffsets::NONE) {
                 0
             } else {
                 log.end_after_cut(offset)?
@@ -195,17 +183,18 @@ impl Partition {
     ) -> Result<TruncationProgress, TruncationError> {
         let _call = self.disk().begin_long_call();
         self.with_state(|state, wakeups| {
-            let standing = Standing {
+            let context = CutContext {
                 committed_offset: state.committed_offset(),
                 is_elected: state.role().is_elected,
                 is_replicated: state.role().is_replicated(),
                 is_closed: state.role().partition.is_closed(),
+                is_emptied: state.pending_cut() == Some(0),
             };
             let Some(log) = log_at(state, position) else {
                 return Ok(TruncationProgress { is_done: true, stale_dirs: Vec::new() });
             };
             let dir_index = self.dir_index();
-            let plan = match plan_cut(log, truncation, standing) {
+            let plan = match plan_cut(log, truncation, context) {
                 Ok(plan) => plan,
                 Err(error) if error.is_transient() => {
                     return Ok(TruncationProgress { is_done: false, stale_dirs: Vec::new() });
@@ -220,7 +209,7 @@ impl Partition {
             let old_damage = log.damaged_from();
             // The cut stores this before it takes a record.
             log.set_damaged_from(plan.damaged_from);
-            let outcome = match cut_log(log, &plan, standing, now_ms) {
+            let outcome = match log.cut(&plan.cut, now_ms) {
                 Ok(outcome) => outcome,
                 Err(source) => {
                     // Nobody may see a log that is partly cut, not even until its directory is offline.

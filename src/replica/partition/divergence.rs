@@ -69,25 +69,25 @@ pub(super) fn check_position(
         if epoch < last_fetched_epoch || epoch_end < offset {
             return Ok(Some((epoch, epoch_end)));
         }
-        if params.reliance.until > offset && !can_complete(log, params) {
+        if params.compacted_against.until > offset && !can_complete(log, params) {
             return Ok(Some((last_fetched_epoch, offset)));
         }
     }
     if offset > end { Err(out_of_range()) } else { Ok(None) }
 }
 
-/// Whether `log` has the records that a follower's gaps have given way to. An unclean election may have
+/// Whether `log` has the records that a follower's log was compacted against. An unclean election may have
 /// lost them, although the follower has nothing that `log` lacks.
 #[cold]
 fn can_complete(log: &Log, params: &PartitionReadParams<'_>) -> bool {
     let copy = LogCopy {
         start_offset: 0,
         end_offset: params.fetch_offset,
-        relied_on_until: params.reliance.until,
+        compacted_until: params.compacted_against.until,
         // The follower itself judges whether it has missed a purge.
         purged_below: Offset::MAX,
     };
-    let is_lost = copy.completeness(log.as_sequel(params.reliance)).is_lacking();
-    reached!("follower that has relied on lost records", is_lost);
+    let is_lost = copy.completeness(log.as_source(params.compacted_against)).is_lacking();
+    reached!("follower that was compacted against lost records", is_lost);
     !is_lost
 }

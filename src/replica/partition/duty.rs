@@ -7,7 +7,7 @@ use ottla_base::common::Offset;
 pub(super) enum Duty {
     /// Another broker leads, or none does.
     Follow,
-    /// The replica is elected, and waits for the controller to elect again.
+    /// The replica is elected, and waits for the controller to elect again, or for a cut of its log.
     Wait,
     /// The replica is elected, and first makes its log continue the bucket.
     Reconcile,
@@ -44,6 +44,8 @@ pub(super) struct Facts {
     pub has_other_log: bool,
     /// Metadata from a backup names an epoch that the log is past.
     pub is_log_newer: bool,
+    /// The log has yet to make a mirror's cut, and needs no bucket for that.
+    pub awaits_cut: bool,
     pub is_damaged: bool,
     pub bucket: BucketLead,
 }
@@ -53,7 +55,7 @@ impl Duty {
         if !facts.is_elected {
             return Self::Follow;
         }
-        if facts.is_log_newer || (facts.is_damaged && facts.has_other_log) {
+        if facts.is_log_newer || facts.awaits_cut || (facts.is_damaged && facts.has_other_log) {
             return Self::Wait;
         }
         match facts.bucket {
@@ -83,11 +85,12 @@ mod tests {
     fn all_facts() -> impl Iterator<Item = Facts> {
         let buckets = [BucketLead::NoBucket, BucketLead::Behind, BucketLead::MaybeAhead];
         buckets.into_iter().flat_map(|bucket| {
-            (0..16).map(move |bits| Facts {
+            (0..32).map(move |bits| Facts {
                 is_elected: bits & 1 > 0,
                 has_other_log: bits & 2 > 0,
                 is_log_newer: bits & 4 > 0,
                 is_damaged: bits & 8 > 0,
+                awaits_cut: bits & 16 > 0,
                 bucket,
             })
         })
@@ -99,7 +102,8 @@ mod tests {
             let has_other_copy = facts.has_other_log || facts.bucket != BucketLead::NoBucket;
             let may_lack_records =
                 facts.bucket == BucketLead::MaybeAhead || (facts.is_damaged && has_other_copy);
-            let may_lead = facts.is_elected && !facts.is_log_newer && !may_lack_records;
+            let may_have_surplus = facts.is_log_newer || facts.awaits_cut;
+            let may_lead = facts.is_elected && !may_have_surplus && !may_lack_records;
             assert_eq!(Duty::derive(facts).leader().is_some(), may_lead, "{facts:?}");
         }
     }
@@ -109,7 +113,7 @@ mod tests {
         for facts in all_facts() {
             let can_be_helped = match Duty::derive(facts) {
                 Duty::Follow => !facts.is_elected,
-                Duty::Wait => facts.is_log_newer || facts.has_other_log,
+                Duty::Wait => facts.is_log_newer || facts.has_other_log || facts.awaits_cut,
                 Duty::Reconcile => facts.bucket != BucketLead::NoBucket,
                 Duty::Lead(_) => true,
             };

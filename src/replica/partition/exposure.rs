@@ -10,7 +10,7 @@ use super::state::PartitionState;
 use ottla_base::common::{Offset, TopicId, lock};
 use ottla_base::env::SimProcess;
 use ottla_metadata::PartitionRegistration;
-use ottla_storage::{Log, Reliance};
+use ottla_storage::{CompactedAgainst, Log};
 
 /// Tells the observer of a simulated process that a replica has changed.
 pub struct ReplicaChange {
@@ -27,7 +27,7 @@ struct LogShape {
     local_start: Offset,
     first_dirty_offset: Offset,
     purged_below: Offset,
-    reliance: Reliance,
+    compacted_against: CompactedAgainst,
 }
 
 impl Partition {
@@ -57,7 +57,7 @@ impl Partition {
             local_start: log.local_start_offset(),
             first_dirty_offset: log.first_dirty_offset(),
             purged_below: log.purged_below(),
-            reliance: log.reliance(),
+            compacted_against: log.compacted_against(),
         })
     }
 

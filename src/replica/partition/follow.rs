@@ -14,11 +14,11 @@ use super::slot::LogSlot;
 use super::state::PartitionState;
 use super::waiters::{WaitCondition, WaiterRegistration};
 use bytes::Bytes;
-use ottla_base::common::{BrokerId, EpochStarts, LeaderEpoch, Offset};
+use ottla_base::common::{BrokerId, LeaderEpoch, Offset};
 use ottla_base::reached;
 use ottla_metadata::is_internal_topic;
-use ottla_protocol::messages::fetch::{EpochEndOffset, EpochStart};
-use ottla_storage::{DiskError, Log, Reliance, SourceGaps};
+use ottla_protocol::messages::fetch::EpochEndOffset;
+use ottla_storage::{CompactedAgainst, DiskError, Log, SourceGaps};
 
 /// Where a follower's log ends, and whom it follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,14 +40,14 @@ pub enum FollowerStep {
         start_offset: Offset,
         high_watermark: Offset,
         /// What the log's gaps have given way to, if that lies beyond its end.
-        awaited: Reliance,
+        awaited: CompactedAgainst,
     },
     /// With `flush.messages=1`, fetching from the log end would acknowledge unflushed records.
     Flush,
     /// The log is corrupt from `offset` on.
     Repair { position: FetchPosition, offset: Offset },
-    /// The replica leads, has no log, waits for its disk, or is damaged but still in the ISR or
-    /// the ELR.
+    /// The replica leads, has no log, waits for its disk or for a mirror's cut, or is damaged but
+    /// still in the ISR or the ELR.
     Idle,
 }
 
@@ -94,6 +94,7 @@ impl Partition {
                 return FollowerStep::Idle;
             }
             match state.damaged_from() {
+                _ if state.pending_cut().is_some() => FollowerStep::Idle,
                 Some(_) if role.partition.is_electable(self.broker_id) => FollowerStep::Idle,
                 Some(offset) if offset < position.end_offset => {
                     FollowerStep::Repair { position, offset }
@@ -200,32 +201,21 @@ pub(super) fn log_at(state: &mut PartitionState, position: FetchPosition) -> Opt
 
 /// What the leader must confirm that it has. A member of the ISR has all that there is, and the leader
 /// of a closed mirror is itself still copying.
-fn awaited_records(state: &PartitionState, log: &Log, broker_id: BrokerId) -> Reliance {
+fn awaited_records(state: &PartitionState, log: &Log, broker_id: BrokerId) -> CompactedAgainst {
     let role = state.role();
     let is_awaiting =
         log.is_incomplete() && !role.isr().contains(&broker_id) && !role.partition.is_closed();
-    if is_awaiting { log.reliance() } else { Reliance::NONE }
+    if is_awaiting { log.compacted_against() } else { CompactedAgainst::NONE }
 }
 
-/// The form of a reliance in a Fetch and in its response, where none is left out.
+/// Its form in a Fetch and in its response, where [`CompactedAgainst::NONE`] is left out.
 #[inline]
-pub fn encode_reliance(reliance: Reliance) -> EpochEndOffset {
-    if reliance.until == 0 {
+pub fn encode_compacted_against(compacted_against: CompactedAgainst) -> EpochEndOffset {
+    if compacted_against.until == 0 {
         return EpochEndOffset::default();
     }
     EpochEndOffset {
-        epoch: reliance.epoch.unwrap_or(LeaderEpoch::NONE).0,
-        end_offset: reliance.until,
+        epoch: compacted_against.epoch.unwrap_or(LeaderEpoch::NONE).0,
+        end_offset: compacted_against.until,
     }
-}
-
-#[inline]
-pub fn encode_epoch_starts(starts: &EpochStarts) -> Vec<EpochStart> {
-    let encode = |it: &(LeaderEpoch, Offset)| EpochStart { epoch: it.0.0, start_offset: it.1 };
-    starts.entries().iter().map(encode).collect()
-}
-
-pub fn decode_epoch_starts(starts: &[EpochStart]) -> EpochStarts {
-    let entries = starts.iter().map(|it| (LeaderEpoch(it.epoch), it.start_offset));
-    EpochStarts::new(&Vec::from_iter(entries), 0)
 }

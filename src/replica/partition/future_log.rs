@@ -14,7 +14,7 @@ use ottla_base::common::Offset;
 use ottla_base::env::Files;
 use ottla_base::reached;
 use ottla_storage::{
-    Cut, CutOutcome, DiskError, LocalBase, Log, ReadPlan, Sequel, SourceGaps, StorageError,
+    Cut, CutOutcome, DiskError, LocalBase, Log, ReadPlan, SourceGaps, SourceOffsets, StorageError,
 };
 
 /// The most that is copied under the lock during the swap. A larger backlog postpones the swap.
@@ -67,6 +67,7 @@ impl FutureLog {
         self.log.set_purged_below(current.purged_below());
         if let Some(id) = current.copy_id() {
             self.log.set_copy_id(id);
+            self.log.set_cut_epoch(Some(current.cut_epoch()));
         }
         let plan = current.plan_read(self.log.end_offset(), current.end_offset());
         plan.map(Some).map_err(MoveError::in_current)
@@ -79,8 +80,8 @@ impl FutureLog {
             return current.local_base_at(local_start).map(Some).map_err(MoveError::in_current);
         }
         // Compaction waits for a move, but not for a copy whose directory is away.
-        let sequel = Sequel::of_same_log(current.purged_below());
-        let misses_purges = self.log.as_copy().completeness(sequel).is_lacking();
+        let source = SourceOffsets::of_same_log(current.purged_below());
+        let misses_purges = self.log.as_copy().completeness(source).is_lacking();
         let is_outrun = current.start_offset() > self.log.end_offset() || misses_purges;
         Ok(is_outrun.then(|| LocalBase::at_start(current.start_offset())))
     }
@@ -310,7 +311,7 @@ impl Partition {
             let Some(plan) = future.plan_copy(log, now_ms)? else { return Ok(None) };
             let batches = read_batches(&plan, FINAL_COPY_BYTES_MAX)?;
             let (end_offset, gaps) = (log.end_offset(), log.gaps_from(future.log.end_offset()));
-            let (reliance, source_cut_ms) = (log.reliance(), log.source_cut_ms());
+            let compacted_against = log.compacted_against();
             self.write_future(state, move |copy| {
                 copy.append_copied(&batches, &gaps, now_ms)?;
                 if copy.end_offset() != end_offset {
@@ -318,8 +319,7 @@ impl Partition {
                 }
                 copy.flush()?;
                 copy.set_damaged_from(damaged_from);
-                copy.set_reliance(reliance);
-                copy.set_source_cut_ms(source_cut_ms);
+                copy.set_compacted_against(compacted_against);
                 copy.store_state()
             })?;
             let complete =

@@ -3,7 +3,7 @@
 use super::Partition;
 use ottla_base::common::{LeaderEpoch, NO_OFFSET, Offset};
 use ottla_metadata::{LogCompleteness, LogReport};
-use ottla_storage::{Completeness, Log, Sequel};
+use ottla_storage::{Completeness, Log, SourceOffsets};
 
 impl Partition {
     /// Returns `None` if the controller needs no report: the partition has a leader or no other
@@ -33,7 +33,7 @@ impl Partition {
 }
 
 fn completeness(log: &Log, end_offset: Offset) -> LogCompleteness {
-    match log.as_copy().below(end_offset).completeness(Sequel::NONE) {
+    match log.as_copy().below(end_offset).completeness(SourceOffsets::NONE) {
         Completeness::Empty => LogCompleteness::Unknown,
         Completeness::Complete => LogCompleteness::Complete,
         Completeness::LacksValues | Completeness::LacksTombstones => LogCompleteness::Incomplete,

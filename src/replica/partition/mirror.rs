@@ -9,14 +9,15 @@ use tokio::sync::Notify;
 
 use super::Partition;
 use super::append::{PendingAck, RequiredAcks};
+use super::cut::Truncation;
 use super::follow::{FetchPosition, fetch_position, log_at};
 use super::maintenance::FlushScope;
 use super::state::PartitionState;
 use crate::error::{ReplicaClientError, ReplicaError, RetriableReplicaError};
-use ottla_base::common::{LeaderEpoch, NO_OFFSET, Offset, ProducerId, lock};
+use ottla_base::common::{EpochStarts, LeaderEpoch, NO_OFFSET, Offset, ProducerId, lock};
 use ottla_base::env::Instant;
 use ottla_base::reached;
-use ottla_storage::{Reliance, StorageError};
+use ottla_storage::{CompactedAgainst, SourceGaps, StorageError};
 
 /// The tool reports every one to five seconds. After this long without it, the lag is unknown.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
@@ -51,6 +52,7 @@ pub struct MirrorAppendParams {
     /// Nothing happens if the log ends elsewhere.
     pub position: FetchPosition,
     pub batches: Bytes,
+    pub epoch_starts: EpochStarts,
     pub source_start: Offset,
     pub source_end: Option<Offset>,
 }
@@ -101,14 +103,6 @@ pub(super) fn is_opening(state: &PartitionState) -> bool {
     matches!(state.mirror(), Some(MirrorState::Opening(_)))
 }
 
-/// See [`super::TierStatus::source_end`].
-pub(super) fn source_end(state: &PartitionState) -> Option<Offset> {
-    match state.mirror() {
-        Some(MirrorState::Closed(Some(ToolReport { source_end: Some(end), .. }))) => Some(*end),
-        _ => state.role().partition.is_closed().then_some(Offset::MAX),
-    }
-}
-
 impl Partition {
     /// Whether the partition is or was a copy. This does not take the lock.
     pub(crate) fn has_mirror(&self) -> bool {
@@ -120,11 +114,23 @@ impl Partition {
         lock(&self.registration).as_ref().is_some_and(|it| it.is_closed())
     }
 
-    /// See [`super::LogPolicy::recopy_offset`].
-    pub(crate) fn find_recopy(&self) -> Option<(FetchPosition, Offset)> {
+    /// Whether a mirror has had a cut after `epoch`. This does not take the lock of the state.
+    pub(crate) fn is_cut_after(&self, epoch: LeaderEpoch) -> bool {
+        lock(&self.registration).as_ref().is_some_and(|it| it.cut_after(epoch).is_some())
+    }
+
+    /// The cut that a mirror's log makes without being asked by a leader: one that the partition's record
+    /// has, or one for [`super::LogPolicy::recopy_offset`].
+    pub(crate) fn find_own_cut(&self) -> Option<(FetchPosition, Truncation)> {
         self.with_state(|state, _| {
-            let offset = state.policy(&self.config()).recopy_offset(state.log())?;
-            Some((fetch_position(state)?, offset))
+            let truncation = match state.pending_cut() {
+                Some(_) if state.is_cut_left_to_bucket(self.broker_id) => return None,
+                Some(offset) => Truncation::DivergedAt(offset),
+                None => {
+                    Truncation::Refetch(state.policy(&self.config()).recopy_offset(state.log())?)
+                }
+            };
+            Some((fetch_position(state)?, truncation))
         })
     }
 
@@ -184,7 +190,8 @@ impl Partition {
                 return Err(RetriableReplicaError::NotEnoughReplicas { in_sync, needed }.into());
             }
             let segment = log.active_base_offset();
-            let gaps = Reliance::assumed(source_end.unwrap_or(0)).into();
+            let compacted_against = CompactedAgainst::assumed(source_end.unwrap_or(0));
+            let gaps = SourceGaps { compacted_against, epoch_starts: params.epoch_starts.clone() };
             let error = log.append_mirrored(batches, position.leader_epoch, &gaps, now_ms).err();
             log.expire_copied_producers(batches, now_ms);
             let (end_offset, has_rolled) = (log.end_offset(), log.active_base_offset() != segment);

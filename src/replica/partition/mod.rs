@@ -91,10 +91,7 @@ pub(super) use append::{
 };
 pub use cut::Truncation;
 pub(super) use cut::TruncationProgress;
-pub use follow::{
-    FetchPosition, FollowerStep, LeaderRecords, decode_epoch_starts, encode_epoch_starts,
-    encode_reliance,
-};
+pub use follow::{FetchPosition, FollowerStep, LeaderRecords, encode_compacted_against};
 pub(super) use followers::{IsrStep, PROPOSAL_RETRY_DELAY};
 pub(super) use future_log::{FutureLog, FutureLogRead, MoveError};
 pub(super) use handover::CATCH_UP_MAX;
@@ -116,7 +113,7 @@ pub(super) use state::flushes_every_append;
 pub use stats::LogDescription;
 pub(super) use stats::PartitionStats;
 pub(super) use tickets::{ReturnedTickets, Ticket, TicketList};
-pub(super) use tier::{BucketDuty, Term, TierStatus};
+pub(super) use tier::{BucketDuty, ReplicaFacts, Term, TierStatus};
 pub(super) use waiters::WaiterRegistration;
 #[cfg(any(test, feature = "testing"))]
 pub use {exposure::ReplicaChange, snapshot::ReplicaSnapshot};

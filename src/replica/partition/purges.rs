@@ -13,7 +13,7 @@ use super::state::PartitionState;
 use ottla_base::common::{BrokerId, Offset};
 use ottla_base::env::Instant;
 use ottla_base::reached;
-use ottla_storage::{Log, LogCopy, Sequel, SourceGaps};
+use ottla_storage::{Log, LogCopy, SourceGaps, SourceOffsets};
 
 /// How long the ISR must have been complete. A replica that has just returned gets tombstones that
 /// have long expired, and would drop them before its consumers or its disk have seen them.
@@ -71,7 +71,7 @@ impl Partition {
             let known_purges = if is_same_source { purged_below } else { 0 };
             let copy = LogCopy { purged_below: known_purges, ..log.as_copy() };
             log.set_purged_below(purged_below.max(log.purged_below()));
-            if copy.completeness(Sequel::of_same_log(purged_below)).is_lacking() {
+            if copy.completeness(SourceOffsets::of_same_log(purged_below)).is_lacking() {
                 tracing::warn!(
                     partition = %self.name(), end = position.end_offset, purged_below,
                     "fetching the whole log anew, because the leader has compacted away tombstones \

@@ -18,7 +18,7 @@ use ottla_base::env::{Instant, try_lock};
 use ottla_base::reached;
 use ottla_config::is_throttled_replica;
 use ottla_metadata::BrokerRegistration;
-use ottla_storage::{AbortedTxn, Log, LogSlices, ReadPlan, Reliance};
+use ottla_storage::{AbortedTxn, CompactedAgainst, Log, LogSlices, ReadPlan};
 
 /// How often a read is attempted if its segment keeps being deleted before it is opened.
 pub const READ_ATTEMPTS_MAX: usize = 4;
@@ -88,7 +88,7 @@ pub struct PartitionReadParams<'a> {
     /// Where a follower's log starts.
     pub log_start_offset: Offset,
     /// What a follower's gaps have given way to, if that lies beyond its end.
-    pub reliance: Reliance,
+    pub compacted_against: CompactedAgainst,
     /// A follower's own high watermark if it wants to learn of a higher one at once. Else the largest offset.
     pub high_watermark: Offset,
 }

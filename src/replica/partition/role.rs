@@ -63,16 +63,6 @@ impl ReplicaRole {
         if self.is_replicated() { self.leader_epoch } else { LeaderEpoch(i32::MAX) }
     }
 
-    /// Batches of lower leader epochs come from a mirror's source.
-    #[inline]
-    pub fn copied_epochs_end(&self) -> LeaderEpoch {
-        match &self.partition.mirror {
-            None => LeaderEpoch::NONE,
-            Some(mirror) if mirror.is_closed() => self.leader_epoch,
-            Some(mirror) => LeaderEpoch(mirror.opening_epoch),
-        }
-    }
-
     /// The ISR size that acks=all requires: `min.insync.replicas`, capped at the replica count.
     #[inline]
     pub fn min_isr(&self, config: &TopicConfig) -> usize {

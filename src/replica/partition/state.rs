@@ -15,7 +15,7 @@ use super::tickets::Tickets;
 use super::tier::{TierState, is_behind_restore};
 use super::waiters::{PendingWakeups, Waiters, Watermarks};
 use crate::error::{ReplicaError, RetriableReplicaError};
-use ottla_base::common::{LeaderEpoch, Offset};
+use ottla_base::common::{BrokerId, LeaderEpoch, Offset};
 use ottla_base::env::Instant;
 use ottla_base::invariant;
 use ottla_base::reached;
@@ -110,6 +110,24 @@ impl PartitionState {
         policy
     }
 
+    /// Where the log has yet to be cut, because the partition's record says so. Until then the replica
+    /// neither leads, nor fetches, nor serves.
+    #[inline]
+    pub fn pending_cut(&self) -> Option<Offset> {
+        self.role.partition.mirror.as_ref()?;
+        let log = self.log()?;
+        let cut = self.role.partition.cut_after(log.cut_epoch())?;
+        (cut.offset < log.end_offset()).then_some(cut.offset)
+    }
+
+    /// Whether that cut lies among the evicted records of a replica that may have to lead. Only the bucket
+    /// can tell it how to go on there. Any other replica gives up its whole log, and asks its leader.
+    pub fn is_cut_left_to_bucket(&self, broker_id: BrokerId) -> bool {
+        let Some((offset, log)) = self.pending_cut().zip(self.log()) else { return false };
+        (log.start_offset() + 1..log.local_start_offset()).contains(&offset)
+            && self.role.partition.is_electable(broker_id)
+    }
+
     /// Whether the controller must count the replica as lost. One that reads its bucket mends itself.
     pub fn reports_damage(&self) -> bool {
         self.damaged_from().is_some() && self.role.is_replicated() && !self.is_reconciling()
@@ -168,8 +186,11 @@ impl PartitionState {
         invariant!(self.followers().is_some() == has_followers, "the followers are not the role's");
         let Some(log) = self.log() else { return };
         let serves_clients = self.is_leader() && !self.role.partition.is_closed();
-        let is_complete = log.reliance().until <= log.end_offset();
-        invariant!(!serves_clients || is_complete, "a leader awaits records that it has relied on");
+        let is_complete = log.compacted_against().until <= log.end_offset();
+        invariant!(
+            !serves_clients || is_complete,
+            "a leader awaits records that it was compacted against"
+        );
     }
 
     pub fn install_log(&mut self, log: Box<Log>) {
@@ -263,6 +284,7 @@ impl PartitionState {
         let lacks_records = || {
             self.damaged_from().is_some()
                 || self.is_reconciling()
+                || self.pending_cut().is_some()
                 || is_behind_restore(self.log(), &self.role)
         };
         if !self.is_leader() && lacks_records() { self.leader_log() } else { self.online_log() }

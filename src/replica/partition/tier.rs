@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::Partition;
 use super::follow::{FetchPosition, fetch_position};
-use super::mirror::{is_opening, source_end};
+use super::mirror::is_opening;
 use super::policy::UploadTerms;
 use super::read::{FetchReader, PartitionReadParams};
 use super::retention::Retention;
@@ -15,9 +15,10 @@ use super::role::ReplicaRole;
 use super::state::{PartitionState, last_stable_offset};
 use super::transition::Event;
 use crate::error::ReplicaError;
-use ottla_base::common::{LeaderEpoch, Offset, lock};
+use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_base::reached;
 use ottla_config::{BucketMode, BucketUse, TopicConfig};
+use ottla_metadata::PartitionRegistration;
 use ottla_remote::Compaction;
 use ottla_storage::{DiskError, Log};
 
@@ -48,6 +49,35 @@ pub(super) fn is_behind_restore(log: Option<&Log>, role: &ReplicaRole) -> bool {
                 || log.continues(point.end_offset, last_epoch)
         })
     })
+}
+
+/// Like [`is_behind_restore`], but not for a log that had got further before a repair cut it.
+fn is_restoring(state: &PartitionState) -> bool {
+    let restored_end = state.role().partition.restore_point.as_ref().map(|it| it.end_offset);
+    is_behind_restore(state.log(), state.role())
+        && state.log().and_then(Log::unreturned_end) < restored_end
+}
+
+/// What a comparison with the bucket needs to know of a replica, besides its log.
+#[derive(Clone)]
+pub struct ReplicaFacts {
+    pub partition: Arc<PartitionRegistration>,
+    pub mode: BucketMode,
+    /// `remote.log.delete.on.disable`
+    pub deletes_on_disable: bool,
+    pub stable_offset: Offset,
+    /// See [`PartitionState::pending_cut`].
+    pub pending_cut: Option<Offset>,
+    pub is_restoring: bool,
+    /// See [`super::LogPolicy::awaits_own_records`].
+    pub awaits_own_records: bool,
+}
+
+impl ReplicaFacts {
+    /// Whether there were several replicas before any reassignment.
+    pub fn was_replicated(&self) -> bool {
+        self.partition.replicas.len() > self.partition.adding_replicas.len() + 1
+    }
 }
 
 /// What a leader needs to know of the bucket for its followers and its cleaner.
@@ -111,7 +141,6 @@ fn term_of(state: &PartitionState, config: &TopicConfig) -> Option<Term> {
 pub struct TierStatus {
     pub start_offset: Offset,
     pub local_start: Offset,
-    pub end_offset: Offset,
     pub uploadable_end: Offset,
     pub evictable_end: Offset,
     pub active_base: Offset,
@@ -119,14 +148,11 @@ pub struct TierStatus {
     pub has_retention_check: bool,
     /// Only a backed-up log that is or was compacted has this.
     pub compaction: Option<Compaction>,
-    /// See [`Log::reliance`].
-    pub relied_on_until: Offset,
+    /// See [`Log::compacted_against`].
+    pub compacted_until: Offset,
     pub high_watermark: Offset,
     pub is_corrupt: bool,
-    /// See [`ReplicaRole::copied_epochs_end`].
-    pub copied_epochs_end: LeaderEpoch,
-    /// Only a closed mirror has this. It is the highest offset while the tool has not told it.
-    pub source_end: Option<Offset>,
+    pub has_pending_cut: bool,
 }
 
 fn backed_up_compaction(log: &Log, config: &TopicConfig) -> Option<Compaction> {
@@ -136,7 +162,7 @@ fn backed_up_compaction(log: &Log, config: &TopicConfig) -> Option<Compaction> {
     };
     let is_compacted = config.cleanup_policy.compact
         || compaction != Compaction::default()
-        || log.reliance().until > 0;
+        || log.compacted_against().until > 0;
     (is_compacted && config.bucket_mode() == BucketMode::Backup).then_some(compaction)
 }
 
@@ -166,6 +192,7 @@ impl Partition {
                 matches!(config.bucket_mode(), BucketMode::Backup | BucketMode::Tiered)
                     && lead.uploaded_end.max(log.start_offset()) < state.high_watermark()
                     && log.last_epoch() <= Some(lead.epoch)
+                    && state.role().partition.cut_after(lead.epoch).is_none()
                     && log.damaged_from().is_none()
                     && !state.is_reconciling()
                     && !is_opening(state);
@@ -173,29 +200,40 @@ impl Partition {
         })
     }
 
-    /// Whether there were several replicas before any reassignment. This does not take the lock of the state.
-    pub(crate) fn was_replicated(&self) -> bool {
-        let registration = lock(&self.registration);
-        registration.as_ref().is_some_and(|it| it.replicas.len() > it.adding_replicas.len() + 1)
-    }
-
     pub(crate) fn is_behind_restore(&self) -> bool {
         self.with_state(|state, _| is_behind_restore(state.log(), state.role()))
     }
 
-    /// Like [`Self::is_behind_restore`], but not for a log that had got further before a repair cut it.
     pub(crate) fn is_restoring(&self) -> bool {
-        self.with_state(|state, _| {
-            let restored_end =
-                state.role().partition.restore_point.as_ref().map(|it| it.end_offset);
-            is_behind_restore(state.log(), state.role())
-                && state.log().and_then(Log::unreturned_end) < restored_end
-        })
+        self.with_state(|state, _| is_restoring(state))
     }
 
     /// See [`super::LogPolicy::awaits_own_records`].
     pub(crate) fn awaits_own_records(&self) -> bool {
         self.with_state(|state, _| state.policy(&self.config()).awaits_own_records(state.log()))
+    }
+
+    /// Like [`Self::in_term`], for a comparison with the bucket.
+    pub(crate) fn inspect<R>(
+        &self,
+        term: Term,
+        inspect: impl FnOnce(&Log, &ReplicaFacts) -> R,
+    ) -> Option<R> {
+        let config = self.config();
+        self.with_state(|state, _| {
+            term_of(state, &config).filter(|it| *it == term)?;
+            let high_watermark = state.high_watermark();
+            let facts = ReplicaFacts {
+                stable_offset: last_stable_offset(state.log_mut()?, high_watermark),
+                partition: state.role().partition.clone(),
+                mode: config.bucket_mode(),
+                deletes_on_disable: config.remote_log_delete_on_disable,
+                pending_cut: state.pending_cut(),
+                is_restoring: is_restoring(state),
+                awaits_own_records: state.policy(&config).awaits_own_records(state.log()),
+            };
+            Some(inspect(state.log()?, &facts))
+        })
     }
 
     /// See [`super::LogPolicy::can_reconcile`].
@@ -237,23 +275,20 @@ impl Partition {
             let compaction = backed_up_compaction(log, &config);
             let policy = state.policy(&config);
             let has_retention_check = state.tier.expiry_ms.is_some();
-            let copied_epochs_end = state.role().copied_epochs_end();
-            let (high_watermark, source_end) = (state.high_watermark(), source_end(state));
+            let (high_watermark, pending_cut) = (state.high_watermark(), state.pending_cut());
             let log = state.log_mut().expect("a term has a log");
             let stable_offset = last_stable_offset(log, high_watermark);
             let limits = policy.bucket_limits(log, stable_offset, high_watermark, terms)?;
             Ok(Some(TierStatus {
                 compaction,
-                relied_on_until: log.reliance().until,
+                compacted_until: log.compacted_against().until,
                 high_watermark,
                 is_corrupt: compaction.is_some() && !log.corrupt_segments().is_empty(),
                 start_offset: log.start_offset(),
                 local_start: log.local_start_offset(),
-                end_offset: log.end_offset(),
                 uploadable_end: limits.uploadable_end,
                 evictable_end: limits.evictable_end,
-                copied_epochs_end,
-                source_end,
+                has_pending_cut: pending_cut.is_some(),
                 active_base: log.active_base_offset(),
                 is_adopted: log.history().is_some(),
                 has_retention_check: has_retention_check && log.has_evicted_records(),
@@ -301,10 +336,11 @@ impl Partition {
         }
     }
 
-    /// Where the log ends, while the leader of `epoch` awaits the bucket.
+    /// Where the log ends, while the replica awaits the bucket in `epoch`.
     pub(crate) fn reconciling_position(&self, epoch: LeaderEpoch) -> Option<FetchPosition> {
         self.with_state(|state, _| {
-            fetch_position(state).filter(|it| it.leader_epoch == epoch && state.is_reconciling())
+            let awaits_bucket = state.is_reconciling() || state.pending_cut().is_some();
+            fetch_position(state).filter(|it| it.leader_epoch == epoch && awaits_bucket)
         })
     }
 

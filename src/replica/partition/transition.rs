@@ -10,7 +10,7 @@ use super::state::PartitionState;
 use super::tier::is_behind_restore;
 use super::waiters::PendingWakeups;
 use super::{Partition, PartitionCloseReason};
-use ottla_base::common::Offset;
+use ottla_base::common::{LeaderEpoch, Offset};
 use ottla_metadata::{LOST_DIRECTORY_ID, LogReport};
 use ottla_storage::Log;
 
@@ -128,6 +128,7 @@ impl Partition {
             Event::LogReplaced => {
                 self.repair_flags.mark_replaced();
                 state.forget_log();
+                note_cuts_made(state);
                 self.take_up(state, Duty::Follow, true, wakeups);
                 state.waiters.wake_all(wakeups);
             }
@@ -156,14 +157,6 @@ impl Partition {
         {
             state.slot.give_up_damage();
         }
-        if role.is_replicated()
-            && let Some(log) = state.log_mut().filter(|it| it.source_cut_ms().is_some())
-        {
-            // Another leader may upload records that this replica has not flushed.
-            log.set_source_cut_ms(None);
-            // Housekeeping tries again, and deals with a disk that fails.
-            drop(log.store_state());
-        }
         if !may_purge(state) {
             state.last_out_of_sync = Some(self.disks.clock.now());
         }
@@ -177,7 +170,7 @@ impl Partition {
                 && !role.is_elected
                 && let Some(log) = state.log_mut()
             {
-                log.confine_reliance();
+                log.limit_compacted_against();
             }
         }
         state.role = role;
@@ -198,7 +191,11 @@ impl Partition {
         let is_bucket_next = suspects_bucket || (is_new_leader && is_unclean);
         let policy = state.policy(&self.config());
         // Only its job ends a reconciliation, even if the topic has left the bucket since.
-        let bucket = if suspects_bucket || (is_new_leader && is_behind_restore(state.log(), role)) {
+        let is_cut_left_to_bucket = state.is_cut_left_to_bucket(self.broker_id);
+        let bucket = if suspects_bucket
+            || is_cut_left_to_bucket
+            || (is_new_leader && is_behind_restore(state.log(), role))
+        {
             BucketLead::MaybeAhead
         } else if !policy.can_reconcile(state.log()) {
             BucketLead::NoBucket
@@ -216,6 +213,7 @@ impl Partition {
             has_other_log: (role.is_replicated() && !is_last_resort) || awaits_source,
             is_log_newer: last_epoch
                 .is_some_and(|it| LogReport::is_epoch_ahead(it, role.leader_epoch)),
+            awaits_cut: state.pending_cut().is_some() && !is_cut_left_to_bucket,
             is_damaged: state.damaged_from().is_some(),
             bucket,
         }
@@ -236,6 +234,9 @@ impl Partition {
         }
         if let (Some(log), Some(mirror)) = (state.slot.log_mut(), &state.role.partition.mirror) {
             log.set_copy_id(mirror.creation_offset);
+            if state.pending_cut().is_none() {
+                note_cuts_made(state);
+            }
         }
         if !state.is_leader() {
             return;
@@ -262,5 +263,13 @@ impl Partition {
         } else {
             *followers = None;
         }
+    }
+}
+
+/// The log stores this before it appends another copied batch.
+fn note_cuts_made(state: &mut PartitionState) {
+    let last = state.role.partition.cut_after(LeaderEpoch::NONE);
+    if let Some(log) = state.slot.log_mut() {
+        log.set_cut_epoch(last.map(|it| LeaderEpoch(it.leader_epoch)));
     }
 }

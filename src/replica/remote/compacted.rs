@@ -11,7 +11,7 @@ use crate::partition::{RewritePermit, TierStatus};
 use ottla_base::common::{Offset, lock};
 use ottla_base::reached;
 use ottla_remote::{Manifest, ManifestChange};
-use ottla_storage::{Completeness, LogCopy, Sequel};
+use ottla_storage::{Completeness, LogCopy, SourceOffsets};
 
 const MARKER_POLL: Duration = Duration::from_secs(1);
 const PASS_POLL: Duration = Duration::from_millis(100);
@@ -44,18 +44,19 @@ impl RemoteStorage {
 /// What the bucket would be with the log's records below `end_offset`, as they were before `status`.
 fn completeness(manifest: &Manifest, end_offset: Offset, status: &TierStatus) -> Completeness {
     let Manifest { start_offset, compaction, .. } = *manifest;
-    let relied_on_until = status.relied_on_until;
+    let compacted_until = status.compacted_until;
     let purged_below = compaction.purged_below;
-    LogCopy { start_offset, end_offset, relied_on_until, purged_below }.completeness(Sequel::NONE)
+    LogCopy { start_offset, end_offset, compacted_until, purged_below }
+        .completeness(SourceOffsets::NONE)
 }
 
 /// Whether the log still has all tombstones and markers that follow the chunks of `manifest` below
 /// `end_offset`.
 fn can_extend(purged_below: Offset, end_offset: Offset, status: &TierStatus) -> bool {
     // Only a replacement notes purges in the manifest, so even an empty one cannot take any.
-    let kept = LogCopy { start_offset: Offset::MIN, end_offset, relied_on_until: 0, purged_below };
-    let sequel = status.compaction.map(|it| Sequel::of_same_log(it.purged_below));
-    sequel.is_some_and(|it| !kept.completeness(it).is_lacking())
+    let kept = LogCopy { start_offset: Offset::MIN, end_offset, compacted_until: 0, purged_below };
+    let source = status.compaction.map(|it| SourceOffsets::of_same_log(it.purged_below));
+    source.is_some_and(|it| !kept.completeness(it).is_lacking())
 }
 
 impl Job<'_> {
@@ -144,7 +145,7 @@ impl Job<'_> {
             if !can_extend(kept_purges, kept_end, &status) {
                 return Err(TierError::Postponed);
             }
-            // A pass stores what it relies on before it changes a record.
+            // A pass stores what it compacts against before it changes a record.
             let is_lacking = |end| completeness(change.manifest(), end, &status).is_lacking();
             if until.is_some_and(|end| !is_lacking(end)) {
                 return Ok(());

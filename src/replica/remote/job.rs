@@ -1,17 +1,21 @@
 //! One visit of a replica to the bucket.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::reconcile::contradicts;
+use super::compare::{Conflict, Lookups, Purpose, Step, compare, contradicts};
+use super::older_disks::has_deleted_records;
 use super::{RemoteLog, RemoteStorage, TierError};
 use crate::log_dirs::DeletedFiles;
-use crate::partition::{BucketDuty, FlushScope, TierStatus, UploadPressure, UploadTerms};
-use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, RetryBackoff, lock};
+use crate::partition::{
+    BucketDuty, FlushScope, ReplicaFacts, TierStatus, UploadPressure, UploadTerms,
+};
+use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, RetryBackoff};
 use ottla_base::reached;
 use ottla_config::BucketMode;
-use ottla_remote::{Manifest, ManifestChange, Stamp};
-use ottla_storage::{DeletedSegments, History, LocalBase, Log};
+use ottla_remote::{Cleanup, Manifest, ManifestChange, Stamp};
+use ottla_storage::{DeletedSegments, DiskError, History, LocalBase, Log};
 
 const FLUSH_WAIT_MAX: Duration = Duration::from_secs(10);
 const FLUSH_POLL_MAX: Duration = Duration::from_millis(100);
@@ -38,6 +42,13 @@ impl RemoteStorage {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum JobProgress {
+    Done,
+    /// Another job is to follow at once.
+    More,
+}
+
 pub(super) struct Job<'a> {
     pub storage: &'a RemoteStorage,
     pub log: &'a RemoteLog,
@@ -58,65 +69,173 @@ pub(super) fn local_base(manifest: &Manifest, history: History) -> LocalBase {
     LocalBase::of_bucket(history, manifest.epochs(), open)
 }
 
-pub(super) fn continues(log: &Log, manifest: &Manifest) -> bool {
-    log.continues(manifest.end_offset, manifest.last_epoch())
-}
-
 impl Job<'_> {
-    /// Returns whether more is to be done at once.
-    pub async fn run(self) -> Result<bool, TierError> {
+    pub async fn run(self) -> Result<JobProgress, TierError> {
         let Self { storage, log, .. } = self;
         if storage.config.load().remote.read_only {
             return self.catch_up(&Arc::new(storage.read_manifest(log).await?), None).await;
         }
-        if log.term.duty == BucketDuty::Reconcile
-            && !log.mode().has_copy()
-            && !self.is_restoring().await?
-        {
-            return self.take_back_own_records().await.map(|()| false);
+        let purpose = match (log.term.duty, self.urgency) {
+            (BucketDuty::Reconcile, _) => Purpose::TakeOver,
+            (BucketDuty::Lead, _) | (_, Urgency::Shutdown(_)) => Purpose::Upload,
+            (BucketDuty::Follow | BucketDuty::Read, _) => Purpose::Follow,
+        };
+        if purpose == Purpose::TakeOver && !log.mode().has_copy() && !self.is_restoring().await? {
+            return self.take_back_own_records().await;
         }
         let generation = storage.ownership.check().await?;
-        let leader_epoch = match self.urgency {
-            Urgency::Shutdown(epoch) => epoch,
-            _ if log.term.duty == BucketDuty::Follow => {
-                let manifest = Arc::new(log.folder.manifest().await?);
-                self.check_regain(&manifest).await?;
-                self.adopt(&manifest).await?;
-                return self.release(manifest).await.map(|()| false);
+        if purpose == Purpose::Follow {
+            return self.follow(Arc::new(log.folder.manifest().await?)).await;
+        }
+        let mut change = self.begin_change(generation).await?;
+        if purpose == Purpose::TakeOver && change.landed().end_offset == 0 {
+            // A directory that is not mounted looks empty, but lacks its owner too.
+            storage.ownership.ask().await?;
+        }
+        if purpose == Purpose::Upload {
+            if log.mode() == BucketMode::Leaving && !self.status().await?.is_adopted {
+                self.finish_deletion(&mut change).await?;
+                return Ok(JobProgress::Done);
             }
-            _ => log.term.leader_epoch,
+            self.inherit_lag(change.landed()).await?;
+        }
+        loop {
+            match self.compare(change.landed(), purpose).await? {
+                Step::CutBucket { start_offset, end_offset, cut_epoch } => {
+                    self.cut_bucket(&mut change, start_offset..end_offset, cut_epoch).await?;
+                }
+                Step::RaiseLogStart(offset) => {
+                    // The offset is within the log, so this cannot fail.
+                    storage
+                        .with_log(log, move |log, _| Ok(log.advance_start_offset(offset).is_ok()))
+                        .await?;
+                }
+                Step::Agree => return self.upload(change).await,
+                Step::TakeOver(takeover) => return self.take_over(change, takeover).await,
+                Step::TakeBack => {
+                    change.swap().await?;
+                    return self.take_back_own_records().await;
+                }
+                step => return self.carry_out(step, change.landed()).await,
+            }
+        }
+    }
+
+    /// For the steps that change nothing in the bucket.
+    async fn carry_out(&self, step: Step, manifest: &Manifest) -> Result<JobProgress, TierError> {
+        let problem = match step {
+            Step::Lead => return self.lead(0).await,
+            Step::CutLog(truncation) => {
+                self.cut(truncation).await?;
+                return Ok(JobProgress::Done);
+            }
+            Step::Wait => return Err(TierError::Postponed),
+            Step::Stop(Conflict::OlderDisk) => return Err(TierError::LocalRecords),
+            Step::Stop(Conflict::OtherRecords) => "has fewer or other records",
+            Step::Stop(Conflict::EvictedRecordsAreMissing) => {
+                "has evicted later ones, so its manifest was removed or replaced; if the bucket is an older \
+                 copy, ottla.remote.skip.lost.records=true goes on after the gap"
+            }
+            step => unreachable!("{step:?} is no answer to this purpose"),
         };
-        let mut change = self.begin_change(generation, leader_epoch).await?;
-        if log.term.duty == BucketDuty::Reconcile {
-            return self.reconcile(change).await;
+        Err(TierError::Disagreement { bucket_end: manifest.end_offset, problem })
+    }
+
+    async fn follow(&self, manifest: Arc<Manifest>) -> Result<JobProgress, TierError> {
+        match self.compare(&manifest, Purpose::Follow).await? {
+            Step::Agree => self.adopt(&manifest).await?,
+            step => return self.carry_out(step, &manifest).await,
         }
-        if log.mode() == BucketMode::Leaving && !self.status().await?.is_adopted {
-            return self.finish_deletion(&mut change).await.map(|()| false);
-        }
-        self.check_regain(change.landed()).await?;
-        self.inherit_lag(change.landed()).await?;
-        self.replace_backup_of_cut_mirror(&mut change).await?;
-        self.follow_bucket_of_cut_mirror(change.landed()).await?;
-        self.undo_missed_cut(&mut change).await?;
-        self.cut_outlived_uploads(&mut change).await?;
-        self.check_agreement(change.landed()).await?;
+        self.evict_uploaded_segments(manifest).await?;
+        Ok(JobProgress::Done)
+    }
+
+    async fn upload(&self, mut change: ManifestChange<'_>) -> Result<JobProgress, TierError> {
         self.adopt(change.landed()).await?;
         if let Urgency::Shutdown(_) = self.urgency {
             return self.finish_uploads(&mut change).await;
         }
         let result = self.update_bucket(&mut change).await;
-        lock(&log.progress).continued_version = Some(change.landed().version);
         // After a failure, the bucket still has what it had.
-        self.release(change.landed().clone()).await?;
+        self.evict_uploaded_segments(change.landed().clone()).await?;
         result
+    }
+
+    /// Sets the bucket's records after `kept` aside.
+    async fn cut_bucket(
+        &self,
+        change: &mut ManifestChange<'_>,
+        kept: Range<Offset>,
+        cut_epoch: LeaderEpoch,
+    ) -> Result<(), TierError> {
+        let Self { storage, log, .. } = self;
+        let (from, path) = (change.landed().end_offset, change.cut_path());
+        // A power loss must not leave the bucket's start beyond the log.
+        self.flush(move |log| log.durable_until() >= kept.start).await?;
+        change.raise_start(kept.start).await?;
+        let _memory = storage.upload_memory.acquire_many(storage.chunk_bytes as u32).await;
+        change.cut(kept.end).await?;
+        change.note_cut(cut_epoch);
+        // In any case, this keeps an earlier leader from adding what is cut.
+        change.swap().await?;
+        let (partition, to) = (log.partition.name(), change.landed().end_offset);
+        if to < from {
+            tracing::warn!(%partition, from, to, path, "records that the partition has given up are set aside in the bucket");
+        }
+        Ok(())
+    }
+
+    /// Runs [`crate::partition::Partition::inspect`] on the blocking pool.
+    pub(super) async fn inspect<R: Send + 'static>(
+        &self,
+        inspect: impl FnOnce(&Log, &ReplicaFacts) -> Result<R, DiskError> + Send + 'static,
+    ) -> Result<R, TierError> {
+        let (partition, term) = (self.log.partition.clone(), self.log.term);
+        let result = self.storage.on_disk(partition.dir_index(), move || {
+            let _call = partition.disk().begin_long_call();
+            partition.inspect(term, inspect).transpose()
+        });
+        result.await?.ok_or(TierError::Postponed)
+    }
+
+    pub(super) async fn compare(
+        &self,
+        manifest: &Arc<Manifest>,
+        purpose: Purpose,
+    ) -> Result<Step, TierError> {
+        let Self { storage, log, .. } = self;
+        let keys = &storage.config.load_full().remote;
+        let mut lookups = Lookups {
+            replaces_generation: keys.replace_generation == Some(log.generation - 1),
+            skips_lost_records: keys.skips_lost_records,
+            ..Lookups::default()
+        };
+        let bucket_end = manifest.end_offset;
+        let is_beyond_bucket = move |log: &mut Log, _| {
+            Ok(log.has_evicted_records() && log.local_start_offset() > bucket_end)
+        };
+        if purpose == Purpose::Upload && storage.with_log(log, is_beyond_bucket).await? {
+            lookups.has_later_objects = log.folder.has_later_objects(manifest).await?;
+        }
+        let (manifest, now_ms) = (manifest.clone(), storage.env.clock.wall_ms());
+        let cleanup = Cleanup::of(&log.partition.config());
+        let comparison = self.inspect(move |log, replica| {
+            lookups.has_deleted_records =
+                manifest.has_older_disks && has_deleted_records(log, &manifest, cleanup, now_ms)?;
+            Ok(compare(log, &manifest, replica, lookups, purpose))
+        });
+        comparison.await
     }
 
     pub(super) async fn begin_change(
         &self,
         generation: i64,
-        leader_epoch: LeaderEpoch,
     ) -> Result<ManifestChange<'_>, TierError> {
         let Self { storage, log, .. } = self;
+        let leader_epoch = match self.urgency {
+            Urgency::Shutdown(epoch) => epoch,
+            _ => log.term.leader_epoch,
+        };
         let stamp = Stamp { generation, leader_epoch: leader_epoch.0 };
         let change = ManifestChange::begin(&log.folder, &storage.env, stamp).await?;
         Ok(change.with_points(storage.ownership.points()))
@@ -128,60 +247,6 @@ impl Job<'_> {
         let status =
             self.storage.on_disk(partition.dir_index(), move || partition.tier_status(term, terms));
         status.await?.ok_or(TierError::Postponed)
-    }
-
-    async fn check_agreement(&self, manifest: &Arc<Manifest>) -> Result<(), TierError> {
-        let (manifest, bucket_end) = (manifest.clone(), manifest.end_offset);
-        if self.log.mode() == BucketMode::Leaving {
-            return Ok(());
-        }
-        let evicted_end = self.find_evicted_end(&manifest).await?;
-        let is_replaced = self.is_bucket_replaced(&manifest, evicted_end).await?;
-        let problem = self.storage.with_log(self.log, move |log, _| {
-            // The operator has given these up, by disabling tiering while this replica was away, or
-            // together with the bucket.
-            if is_replaced || (bucket_end + 1..=manifest.cleared_until).contains(&evicted_end) {
-                let _ = log.advance_start_offset(evicted_end);
-            }
-            Ok(if evicted_end > bucket_end.max(log.start_offset()) {
-                Some("has evicted later ones, so its manifest was removed or replaced; if the bucket is an older \
-                 copy, ottla.remote.skip.lost.records=true goes on after the gap")
-            } else if !manifest.is_empty() && !continues(log, &manifest) {
-                Some("has fewer or other records")
-            } else {
-                None
-            })
-        });
-        problem
-            .await?
-            .map_or(Ok(()), |problem| Err(TierError::Disagreement { bucket_end, problem }))
-    }
-
-    /// Whether the evicted records were in a bucket that `ottla.remote.replace.generation` has given up.
-    async fn is_bucket_replaced(
-        &self,
-        manifest: &Manifest,
-        evicted_end: Offset,
-    ) -> Result<bool, TierError> {
-        let replaced = self.storage.config.load().remote.replace_generation;
-        Ok(replaced == Some(self.log.generation - 1)
-            && evicted_end > 0
-            && manifest.version == 0
-            && !self.log.folder.has_later_objects(manifest).await?)
-    }
-
-    /// How far the bucket must reach. A log that has lost its first segments, or whose source has, goes on
-    /// after a gap, and so does one whose lost records are to be skipped, unless the folder shows that there was a later manifest.
-    async fn find_evicted_end(&self, manifest: &Manifest) -> Result<Offset, TierError> {
-        let reading =
-            self.storage.with_log(self.log, |log, _| Ok((log.history(), log.local_start_offset())));
-        let (Some(history), local_start) = reading.await? else { return Ok(0) };
-        let evicted_end = history.end_offset.min(local_start);
-        let may_skip = self.storage.config.load().remote.skips_lost_records;
-        let has_gap = (!history.is_confirmed() || may_skip)
-            && evicted_end > manifest.end_offset.max(manifest.cleared_until)
-            && !self.log.folder.has_later_objects(manifest).await?;
-        Ok(if has_gap { manifest.end_offset } else { evicted_end })
     }
 
     /// The higher of the log's and the manifest's start counts.
@@ -224,8 +289,8 @@ impl Job<'_> {
         Ok(())
     }
 
-    /// Lets go of what the bucket's `manifest` makes needless here.
-    async fn release(&self, manifest: Arc<Manifest>) -> Result<(), TierError> {
+    /// Also ends the tiering of a log that has left the bucket.
+    async fn evict_uploaded_segments(&self, manifest: Arc<Manifest>) -> Result<(), TierError> {
         let Self { storage, log, .. } = self;
         log.replace_manifest(manifest.clone());
         let status = self.status().await?;

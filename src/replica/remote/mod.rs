@@ -1,12 +1,11 @@
 //! Tiered storage (D48). None of this exists without `ottla.remote.url`.
 //!
 //! - `schedule.rs` looks at each directory's replicas every second, and starts a `job.rs` for those
-//!   with work. A job reads the manifest, and evicts what that covers.
+//!   with work. A job reads the manifest, does what `compare.rs` says, and evicts what the bucket has.
 //! - A leader's job also applies retention and uploads (`upload.rs`, `compacted.rs`). After an unclean
 //!   election or a restore, it first makes the log continue the bucket (`reconcile.rs`,
 //!   `stand_in.rs`).
-//! - `mirror.rs` follows the cuts that a closed mirror's source asks for.
-//! - `regain.rs` keeps the records of older disks that the bucket would take away.
+//! - `older_disks.rs` keeps the records of older disks that the bucket would take away.
 //! - `sweep.rs` compares the manifest with the folder.
 //! - `shutdown.rs` uploads the rest when the broker stops, even after it has handed its partitions over.
 //! - No job does anything unless `ownership.rs` finds this cluster's token in the bucket. A node that has
@@ -23,15 +22,15 @@
 
 mod cache;
 mod compacted;
+mod compare;
 mod download;
 mod gauges;
 mod job;
 mod lag;
-mod mirror;
+mod older_disks;
 mod ownership;
 mod reads;
 mod reconcile;
-mod regain;
 mod repair;
 mod schedule;
 mod shutdown;

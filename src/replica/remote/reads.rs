@@ -210,7 +210,13 @@ impl RemoteStorage {
         match log.manifest() {
             Some(manifest) if !is_suspect && manifest.end_offset >= end_offset => Ok(manifest),
             known => {
-                let manifest = log.keep_manifest(self.read_manifest(log).await?);
+                let manifest = self.read_manifest(log).await?;
+                // Its chunks may name aborts whose markers a mirror's cut has taken.
+                let has_missed_cut = log.partition.is_cut_after(LeaderEpoch(manifest.cut_epoch));
+                if has_missed_cut && log.term.duty != BucketDuty::Read {
+                    return Err(TierError::Postponed);
+                }
+                let manifest = log.keep_manifest(manifest);
                 // The chunks of a replaced log have other bounds.
                 if known.is_some_and(|it| it.compaction != manifest.compaction) {
                     self.cache.remove_all(log.id);

@@ -9,64 +9,19 @@ use bytes::Bytes;
 use tokio::sync::SemaphorePermit;
 
 use super::TierError;
-use super::job::{Job, continues, history_of, local_base};
+use super::compare::{Purpose, Step, Takeover, inexact_epoch_start};
+use super::job::{Job, JobProgress, local_base};
 use super::stand_in::{LOSS_PAUSES, is_lost_object};
 use super::upload::CHUNKS_PER_SWAP_MAX;
 use crate::partition::{FetchPosition, LeaderRecords, Truncation};
 use crate::replication::PendingTruncation;
-use ottla_base::common::{LeaderEpoch, Offset, ProducerId};
+use ottla_base::common::{Offset, ProducerId};
 use ottla_base::reached;
 use ottla_config::BucketMode;
 use ottla_metadata::is_internal_topic;
 use ottla_protocol::batch::batches;
 use ottla_remote::{Chunk, Manifest, ManifestChange, RemoteError, Transaction, retry};
-use ottla_storage::{Completeness, History, Log, LogCopy, Reliance, Sequel, SourceGaps};
-
-/// Up to where `log` is known to have the same records as the bucket.
-pub(super) fn common_end(log: &Log, manifest: &Manifest) -> Offset {
-    let mut epoch_end = manifest.end_offset;
-    for (epoch, start) in manifest.epochs().rev() {
-        let own_end = log.end_offset_for_epoch(epoch).map_or(0, |(_, end)| end.min(epoch_end));
-        if log.epoch_for_offset(own_end - 1) == Some(epoch) {
-            return own_end;
-        }
-        epoch_end = start;
-    }
-    0
-}
-
-/// What the bucket can add to a log that has relied on `reliance`.
-fn bucket_sequel(manifest: &Manifest, reliance: Reliance) -> Sequel {
-    let Reliance { until, epoch } = reliance;
-    let has_all = until <= manifest.end_offset
-        && epoch.is_some()
-        && manifest.epoch_for_offset(until - 1) == epoch;
-    Sequel {
-        end_offset: if has_all { until } else { 0 },
-        purged_below: manifest.compaction.purged_below,
-    }
-}
-
-/// From where the log lacks records before its end that the bucket may have. One that has relied on
-/// records which neither has may lack any.
-fn fillable_hole(log: &Log, manifest: &Manifest) -> Option<Offset> {
-    let completeness = log.as_copy().completeness(bucket_sequel(manifest, log.reliance()));
-    let from = if completeness == Completeness::LacksValues { 0 } else { log.damaged_from()? };
-    let overlaps = !manifest.is_empty() && log.start_offset() <= manifest.end_offset;
-    (overlaps && from < log.end_offset().min(manifest.end_offset)).then_some(from)
-}
-
-/// Whether deleted keys would return if the bucket's records were continued with the log's.
-fn has_purged_beyond(log: &Log, manifest: &Manifest) -> bool {
-    let Manifest { start_offset, end_offset, compaction, .. } = *manifest;
-    let copy = LogCopy {
-        start_offset,
-        end_offset,
-        relied_on_until: 0,
-        purged_below: compaction.purged_below,
-    };
-    copy.completeness(Sequel::of_same_log(log.purged_below())).is_lacking()
-}
+use ottla_storage::{CompactedAgainst, History, Log, SourceGaps};
 
 /// The first offset of each transaction that its producer may yet end.
 fn live_txns(log: &Log) -> HashMap<ProducerId, Offset> {
@@ -80,80 +35,15 @@ fn live_txns(log: &Log) -> HashMap<ProducerId, Offset> {
     txns
 }
 
-/// The records below this were deleted on purpose, which the bucket may not have heard of.
-fn deleted_end(log: &Log, manifest: &Manifest) -> Offset {
-    let start_offset = log.start_offset().min(log.damaged_from().unwrap_or(Offset::MAX));
-    let common_end = common_end(log, manifest);
-    let has_diverged =
-        log.last_epoch().is_some() && common_end < log.end_offset().min(manifest.end_offset);
-    if has_diverged { start_offset.min(common_end) } else { start_offset }
-}
-
-/// Whether a later leader than the bucket's has gone on with other records, as while uploads were off.
-fn has_outlived(log: &Log, manifest: &Manifest) -> bool {
-    log.last_epoch() > Some(LeaderEpoch(manifest.stamp.leader_epoch)) && !continues(log, manifest)
-}
-
-/// Whether the log has other committed records than the bucket, at offsets that both have.
-pub(super) fn contradicts(log: &Log, stable_offset: Offset, manifest: &Manifest) -> bool {
-    let from = common_end(log, manifest).max(log.start_offset()).max(manifest.start_offset);
-    from < stable_offset && !continues(log, manifest)
-}
-
-/// The start of the bucket's first epoch after those that it shares with `log`, unless that is exact.
-fn inexact_epoch_start(log: &Log, manifest: &Manifest) -> Option<Offset> {
-    let common_epoch = log.epoch_for_offset(common_end(log, manifest) - 1)?;
-    let (_, start) = manifest.epochs().find(|(epoch, _)| *epoch > common_epoch)?;
-    (start <= manifest.epochs_exact_from()).then_some(start)
-}
-
-/// What `log` can keep, and why it has to give up the rest. See [`Job::find_comparable_end`].
-fn plan_truncation(
-    log: &Log,
-    manifest: &Manifest,
-    hole: Option<Offset>,
-    comparable_end: Offset,
-) -> (Offset, Truncation) {
-    let common_end = common_end(log, manifest);
-    let kept = log.as_copy().below(common_end.min(comparable_end).min(hole.unwrap_or(Offset::MAX)));
-    // The bucket may have got what follows a hole from this very log.
-    let reliance = if hole.is_some() { Reliance::NONE } else { log.reliance() };
-    let is_lacking = kept.completeness(bucket_sequel(manifest, reliance)).is_lacking();
-    let offset = if is_lacking { 0 } else { kept.end_offset };
-    if common_end < log.end_offset() {
-        (offset, Truncation::DivergedAt(offset))
-    } else {
-        (offset, Truncation::Refetch(offset))
-    }
-}
-
 impl Job<'_> {
-    /// Returns whether more is to be downloaded.
-    pub(super) async fn reconcile(
+    /// Stamps the manifest, ends the transactions whose rest is lost, and catches up.
+    pub(super) async fn take_over(
         &self,
         mut change: ManifestChange<'_>,
-    ) -> Result<bool, TierError> {
+        takeover: Takeover,
+    ) -> Result<JobProgress, TierError> {
         let Self { storage, log, .. } = self;
-        let (manifest, partition) = (change.landed().clone(), log.partition.clone());
-        let is_backed_up = log.mode() == BucketMode::Backup;
-        if self.has_lost_folder(&manifest).await? {
-            change.swap().await?;
-            return self.take_back_own_records().await.map(|()| false);
-        }
-        match self.check_regain(&manifest).await {
-            Err(TierError::LocalRecords) => return self.lead(0).await.map(|()| false),
-            result => result?,
-        }
-        let compared = manifest.clone();
-        let may_be_cut = self.may_have_been_cut(&manifest).await?;
-        let is_newer = storage.with_log(log, move |log, stable_offset| {
-            let is_cut = may_be_cut && contradicts(log, stable_offset, &compared);
-            Ok(is_cut || has_outlived(log, &compared))
-        });
-        // Both sides keep what they have, and the leader's next job deals with the disagreement.
-        if is_newer.await? && (is_backed_up || !self.is_restoring().await?) {
-            return self.lead(0).await.map(|()| false);
-        }
+        let partition = log.partition.clone();
         // The mark of damage must outlast a crash, or half a download would pass for a whole log.
         storage.on_disk(partition.dir_index(), move || partition.store_state()).await?;
         // A live transaction stays as open as it would without the bucket. The log gets no other open
@@ -163,20 +53,30 @@ impl Job<'_> {
             let is_live = live.get(&ProducerId(txn.producer_id)) == Some(&txn.first_offset);
             txn.is_whole || (txn.is_undecided && is_live)
         });
-        let hole = if is_backed_up { self.find_hole(&mut change).await? } else { None };
-        // Its source sends the rest of each.
+        let replacement = match takeover {
+            Takeover::Continue => None,
+            Takeover::Replace { refetch_from, deleted_end } => Some((refetch_from, deleted_end)),
+            Takeover::UploadAndReplace { refetch_from, end_offset, deleted_end } => {
+                let is_uploaded = self.upload_own_end(&mut change, end_offset).await?;
+                is_uploaded.then_some((Some(refetch_from), deleted_end))
+            }
+            Takeover::KeepHole(from) => {
+                tracing::error!(
+                    partition = %log.partition.name(), from,
+                    "lost records are not taken from the backup, which lacks tombstones that the log \
+                     has removed; their keys may have no value or an older one"
+                );
+                None
+            }
+        };
+        // A mirror aborts no open transaction, because its source will send the markers.
         if log.partition.is_closed() {
             change.note_whole_txns(|_| true);
         }
-        let compared = change.manifest().clone();
-        let comparison = storage.with_log(log, move |log, _| {
-            Ok((continues(log, &compared), deleted_end(log, &compared)))
-        });
-        let (is_continued, deleted_end) = comparison.await?;
-        if !is_continued || hole.is_some() {
-            reached!("hole filled from the bucket", hole.is_some());
+        if let Some((_refetch_from, deleted_end)) = replacement {
+            reached!("hole filled from the bucket", _refetch_from.is_some());
             // The records that have replaced a coordinator's deleted ones may be among the lost.
-            if is_backed_up && !is_internal_topic(&log.partition.topic) {
+            if log.mode() == BucketMode::Backup && !is_internal_topic(&log.partition.topic) {
                 change.raise_start(deleted_end.min(change.manifest().end_offset)).await?;
             }
             for Transaction { producer_id, first_offset, .. } in
@@ -186,83 +86,21 @@ impl Job<'_> {
                 tracing::warn!(%partition, producer_id, first_offset, "aborting a transaction whose end is not in the bucket");
             }
         }
-        change.doubt_open_txns();
+        change.reopen_outcomes();
         change.swap().await?;
-        self.catch_up(change.landed(), hole).await
+        self.catch_up(change.landed(), replacement.and_then(|it| it.0)).await
     }
 
-    /// Tiering may have been turned off and on before its records were deleted. If the log has lost some
-    /// and gone on meanwhile, those are set aside so that its own can follow. Any other disagreement may
-    /// come from an older disk, and is the operator's to settle.
-    pub(super) async fn cut_outlived_uploads(
+    /// Adds the log's records below `end_offset` to `change`. Returns `false` if they are corrupt too.
+    async fn upload_own_end(
         &self,
         change: &mut ManifestChange<'_>,
-    ) -> Result<(), TierError> {
-        let Self { storage, log, .. } = self;
-        let manifest = change.landed().clone();
-        if log.mode() != BucketMode::Tiered
-            || !log.partition.config().remote_log_delete_on_disable
-            || log.partition.is_closed()
-            || manifest.is_empty()
-            || !manifest.is_tiered()
-            || manifest.is_regained
-        {
-            return Ok(());
-        }
-        let comparison = storage.with_log(log, move |log, _| {
-            // Turning tiering off gives up all evicted records.
-            let has_left = !log.has_evicted_records() && has_outlived(log, &manifest);
-            Ok(has_left.then(|| (log.start_offset(), common_end(log, &manifest))))
-        });
-        let Some((start_offset, common_end)) = comparison.await? else { return Ok(()) };
-        self.flush(move |log| log.durable_until() >= start_offset).await?;
-        let (from, path) = (change.landed().end_offset, change.cut_path());
-        let to = common_end.max(start_offset).min(from);
-        change.raise_start(start_offset.min(from)).await?;
-        let _memory = storage.upload_memory.acquire_many(storage.chunk_bytes as u32).await;
-        change.cut(to).await?;
-        change.swap().await?;
-        reached!("cut of outlived uploads");
-        tracing::error!(
-            partition = %log.partition.name(), from, to, path,
-            "the log has gone on without records that it had uploaded; they are set aside in the bucket"
-        );
-        Ok(())
-    }
-
-    /// Returns from where the log is to be filled from its backup. That replaces all later records, so
-    /// `change` gets those that only the log has.
-    async fn find_hole(
-        &self,
-        change: &mut ManifestChange<'_>,
-    ) -> Result<Option<Offset>, TierError> {
-        let manifest = change.landed().clone();
-        let partition = self.log.partition.name();
-        let is_replicated = self.log.partition.was_replicated();
-        let comparison = self.storage.with_log(self.log, move |log, _| {
-            let hole = fillable_hole(log, &manifest);
-            Ok(match hole {
-                Some(_) if !continues(log, &manifest) => (hole, None),
-                Some(_) if !has_purged_beyond(log, &manifest) => (hole, Some(log.end_offset())),
-                // A repair must not cost the later records. After an election, the complete copy wins.
-                Some(_) if is_replicated || log.damaged_from().is_none() => (hole, None),
-                Some(from) => {
-                    tracing::error!(
-                        %partition, from,
-                        "lost records are not taken from the backup, which lacks tombstones that the log \
-                         has removed; their keys may have no value or an older one"
-                    );
-                    (None, None)
-                }
-                None => (None, None),
-            })
-        });
-        let (hole, own_end) = comparison.await?;
-        let Some(end_offset) = own_end else { return Ok(hole) };
+        end_offset: Offset,
+    ) -> Result<bool, TierError> {
         match self.upload_all(change, end_offset).await {
             Err(TierError::Disk(error)) if error.is_corruption() => {
                 change.abandon();
-                return Ok(None);
+                return Ok(false);
             }
             result => result?,
         }
@@ -280,40 +118,28 @@ impl Job<'_> {
         change.note_whole_txns(|txn| {
             live.get(&ProducerId(txn.producer_id)).is_some_and(|first| *first <= txn.first_offset)
         });
-        Ok(hole)
+        Ok(true)
     }
 
-    /// Like [`Self::reconcile`], but it changes only the log.
+    /// Makes the log continue the bucket, and changes only the log.
     pub(super) async fn catch_up(
         &self,
         manifest: &Arc<Manifest>,
-        hole: Option<Offset>,
-    ) -> Result<bool, TierError> {
-        let (compared, comparable_end) =
-            (manifest.clone(), self.find_comparable_end(manifest).await?);
-        let comparison = self.storage.with_log(self.log, move |log, _| {
-            Ok((hole.is_some() || !continues(log, &compared)).then(|| {
-                (
-                    log.history().map_or(0, |it| it.start_offset),
-                    plan_truncation(log, &compared, hole, comparable_end),
-                )
-            }))
-        });
-        let Some((own_start, (usable_end, truncation))) = comparison.await? else {
+        refetch_from: Option<Offset>,
+    ) -> Result<JobProgress, TierError> {
+        let comparable_end = self.find_comparable_end(manifest).await?;
+        let step =
+            self.compare(manifest, Purpose::CatchUp { refetch_from, comparable_end }).await?;
+        let Step::CatchUp { cut, history } = step else {
             self.adopt(manifest).await?;
-            return self.lead_at_end(manifest).await.map(|()| false);
+            return self.lead_at_end(manifest).await;
         };
-        let mut history = history_of(manifest);
-        history.start_offset = history.start_offset.max(own_start.min(usable_end));
-        let is_tiered = self.log.mode().is_tiered();
-        let position = self.position().await?;
-        let is_blank = position.end_offset == history.start_offset && position.last_epoch.is_none();
-        if usable_end < position.end_offset && !is_blank {
-            self.cut(position, truncation).await?;
+        if let Some(truncation) = cut {
+            self.cut(truncation).await?;
         }
-        if is_tiered {
+        if self.log.mode().is_tiered() {
             self.skip_to(history, manifest).await?;
-            return self.lead_at_end(manifest).await.map(|()| false);
+            return self.lead_at_end(manifest).await;
         }
         if self.position().await?.end_offset < history.start_offset {
             self.skip_to(History { end_offset: history.start_offset, ..history }, manifest).await?;
@@ -324,37 +150,39 @@ impl Job<'_> {
     /// Up to where the leader epochs tell whether the log has the bucket's records. An epoch whose start is
     /// not exact may have begun anywhere in the gap before it, and each chunk ends with a batch. So if it
     /// seems to begin at 9, in a chunk from 3 on, the log keeps nothing from 3 on.
-    async fn find_comparable_end(&self, manifest: &Arc<Manifest>) -> Result<Offset, TierError> {
-        let Self { storage, log, .. } = self;
-        // A sole replica has no other history, and a tiered log that is behind keeps no record.
-        if !log.partition.was_replicated() || log.mode().is_tiered() {
-            return Ok(Offset::MAX);
-        }
+    async fn find_comparable_end(
+        &self,
+        manifest: &Arc<Manifest>,
+    ) -> Result<Option<Offset>, TierError> {
         let compared = manifest.clone();
-        let start = storage.with_log(log, move |log, _| Ok(inexact_epoch_start(log, &compared)));
-        let Some(start) = start.await? else { return Ok(Offset::MAX) };
-        Ok(match log.folder.find_chunk(manifest, start - 1, i64::MIN).await {
-            Ok(Some(chunk)) if chunk.end_offset > start => chunk.base_offset,
+        let start = self.inspect(move |log, replica| {
+            // A sole replica has no other history, and a tiered log that is behind keeps no record.
+            let matters = replica.was_replicated() && !replica.mode.is_tiered();
+            Ok(if matters { inexact_epoch_start(log, &compared) } else { None })
+        });
+        let Some(start) = start.await? else { return Ok(None) };
+        match self.log.folder.find_chunk(manifest, start - 1, i64::MIN).await {
+            Ok(chunk) => Ok(chunk.filter(|it| it.end_offset > start).map(|it| it.base_offset)),
             // The log may be the last to have the records of a lost page.
-            Err(error) if !error.is_loss() => return Err(error.into()),
-            _ => Offset::MAX,
-        })
+            Err(error) if error.is_loss() => Ok(None),
+            Err(error) => Err(error.into()),
+        }
     }
 
-    async fn cut(&self, position: FetchPosition, truncation: Truncation) -> Result<(), TierError> {
-        let pending =
-            PendingTruncation { partition: self.log.partition.clone(), position, truncation };
+    pub(super) async fn cut(&self, truncation: Truncation) -> Result<(), TierError> {
+        let (partition, position) = (self.log.partition.clone(), self.position().await?);
+        let pending = PendingTruncation { partition, position, truncation };
         let is_done = self.storage.follower.truncate(vec![pending]).await;
         if is_done { Ok(()) } else { Err(TierError::Postponed) }
     }
 
     async fn skip_to(&self, history: History, manifest: &Manifest) -> Result<(), TierError> {
         let base = local_base(manifest, history);
-        self.cut(self.position().await?, Truncation::Skip(base)).await
+        self.cut(Truncation::Skip(base)).await
     }
 
-    /// Returns whether more is to be downloaded, after other partitions have had their turn.
-    async fn download(&self, manifest: &Manifest) -> Result<bool, TierError> {
+    /// Other partitions have their turn after a few chunks.
+    async fn download(&self, manifest: &Manifest) -> Result<JobProgress, TierError> {
         let Self { storage, log, .. } = self;
         let purged_below = manifest.compaction.purged_below;
         // After a cut this fails, because the term is over. The next job goes on.
@@ -379,14 +207,14 @@ impl Job<'_> {
             match self.position().await?.end_offset {
                 end if end >= manifest.end_offset => {
                     reached!("download of a backup");
-                    return self.lead_at_end(manifest).await.map(|()| false);
+                    return self.lead_at_end(manifest).await;
                 }
                 // A log takes no batch of an epoch after its leader's.
                 end if end == offset => return Err(RemoteError::Fenced.into()),
                 _ => {}
             }
         }
-        Ok(true)
+        Ok(JobProgress::More)
     }
 
     async fn download_chunk(&self, manifest: &Manifest, offset: Offset) -> Result<(), TierError> {
@@ -449,7 +277,7 @@ impl Job<'_> {
     }
 
     /// Leads with a log that has reached the end of the bucket.
-    async fn lead_at_end(&self, manifest: &Manifest) -> Result<(), TierError> {
+    async fn lead_at_end(&self, manifest: &Manifest) -> Result<JobProgress, TierError> {
         // Any other node has put its markers into the bucket.
         if self.storage.config.load().remote.read_only
             && self.position().await?.end_offset == manifest.end_offset
@@ -466,13 +294,14 @@ impl Job<'_> {
         batches: Bytes,
         manifest: &Manifest,
     ) -> Result<(), TierError> {
-        // Only a complete copy is published, so it has all that it has relied on.
-        let reliance = Reliance { until: manifest.end_offset, epoch: manifest.last_epoch() };
-        let gaps = SourceGaps { reliance, epoch_starts: manifest.epoch_starts() };
+        // Only a complete copy is published, so it has all that it was compacted against.
+        let compacted_against =
+            CompactedAgainst { until: manifest.end_offset, epoch: manifest.last_epoch() };
+        let gaps = SourceGaps { compacted_against, epoch_starts: manifest.epoch_starts() };
         self.append_of_copy(batches, manifest.start_offset, gaps).await
     }
 
-    /// Appends batches of a copy that ends with the reliance of its `gaps`.
+    /// Appends batches of a copy that ends where its `gaps` were compacted against.
     pub(super) async fn append_of_copy(
         &self,
         batches: Bytes,
@@ -482,7 +311,7 @@ impl Job<'_> {
         let Self { storage, log, .. } = self;
         let (partition, now_ms) = (log.partition.clone(), storage.env.clock.wall_ms());
         let position = self.position().await?;
-        let high_watermark = gaps.reliance.until;
+        let high_watermark = gaps.compacted_against.until;
         let appending = storage.on_disk(partition.dir_index(), move || {
             let records = LeaderRecords { batches: &batches, high_watermark, start_offset, gaps };
             partition.append_replicated(position, &records, now_ms)
@@ -493,7 +322,10 @@ impl Job<'_> {
         Ok(())
     }
 
-    pub(super) async fn lead_when_flushed(&self, bucket_end: Offset) -> Result<(), TierError> {
+    pub(super) async fn lead_when_flushed(
+        &self,
+        bucket_end: Offset,
+    ) -> Result<JobProgress, TierError> {
         self.flush(move |log| log.durable_until() >= bucket_end).await?;
         self.lead(bucket_end).await
     }
@@ -506,7 +338,7 @@ impl Job<'_> {
         position.await?.ok_or(TierError::Postponed)
     }
 
-    async fn lead(&self, bucket_end: Offset) -> Result<(), TierError> {
+    pub(super) async fn lead(&self, bucket_end: Offset) -> Result<JobProgress, TierError> {
         let (partition, epoch) = (self.log.partition.clone(), self.log.term.leader_epoch);
         if self.position().await?.end_offset < bucket_end {
             return Err(TierError::Postponed);
@@ -515,6 +347,7 @@ impl Job<'_> {
             partition.lead_after_reconciling(epoch, bucket_end);
             partition.store_state()
         });
-        leading.await
+        leading.await?;
+        Ok(JobProgress::Done)
     }
 }

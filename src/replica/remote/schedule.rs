@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use super::job::{Job, Urgency};
+use super::job::{Job, JobProgress, Urgency};
 use super::{RemoteLog, RemoteStorage, TierError};
 use crate::partition::{BucketDuty, TierStatus};
 use ottla_base::common::{CompactSort, IntoBTree, Offset, doubled_delay, lock};
@@ -33,8 +33,6 @@ pub(super) struct Progress {
     pub last_upload: Option<Instant>,
     pub next_sweep: Instant,
     pub has_swept: bool,
-    /// The version of the manifest with which the last job of a leader has ended.
-    pub continued_version: Option<u64>,
     /// See [`ottla_remote::Sweep::expired_bytes`].
     pub expired_bytes: Option<u64>,
     /// The last sweep has found objects missing, and has not brought them back.
@@ -54,7 +52,6 @@ impl Progress {
             last_upload: None,
             next_sweep: now + SWEEP_INTERVAL,
             has_swept: false,
-            continued_version: None,
             has_lost_objects: false,
             last_job: None,
             backoff: Duration::ZERO,
@@ -203,7 +200,7 @@ impl RemoteStorage {
             BucketDuty::Reconcile => return Ok(true),
             BucketDuty::Read => return Ok(false),
             BucketDuty::Lead => self.has_leader_work(log, &status),
-            BucketDuty::Follow => false,
+            BucketDuty::Follow => status.has_pending_cut,
         };
         let progress = *lock(&log.progress);
         let interval =
@@ -288,7 +285,7 @@ impl RemoteStorage {
         let result = loop {
             let _permit = self.job_permits.acquire().await;
             match Box::pin(Job { storage: self, log, urgency }.run()).await {
-                Ok(true) => {}
+                Ok(JobProgress::More) => {}
                 result => break result,
             }
         };
@@ -308,7 +305,7 @@ impl RemoteStorage {
         result.inspect_err(|error| self.report_failure(log, error)).is_ok()
     }
 
-    pub(super) fn report_failure(&self, log: &RemoteLog, error: &TierError) {
+    fn report_failure(&self, log: &RemoteLog, error: &TierError) {
         match error {
             TierError::Postponed => return,
             TierError::Disk(error) => self.handle_disk_error(log, error),

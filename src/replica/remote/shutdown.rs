@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
-use super::job::{Job, Urgency};
+use super::job::{Job, JobProgress, Urgency};
 use super::{RemoteStorage, TierError};
 use crate::partition::Partition;
 use ottla_base::reached;
@@ -63,8 +63,8 @@ impl RemoteStorage {
             )
             .await
             {
-                Ok(true) => {}
-                Ok(false) | Err(TierError::Remote(RemoteError::Fenced)) => break,
+                Ok(JobProgress::More) => {}
+                Ok(JobProgress::Done) | Err(TierError::Remote(RemoteError::Fenced)) => break,
                 Err(error) => return Err(error),
             }
         }
@@ -73,19 +73,19 @@ impl RemoteStorage {
 }
 
 impl Job<'_> {
-    /// Returns whether the bucket still lacks records. Evictions and sweeps are left to the next start.
+    /// Evictions and sweeps are left to the next start.
     pub(super) async fn finish_uploads(
         &self,
         change: &mut ManifestChange<'_>,
-    ) -> Result<bool, TierError> {
+    ) -> Result<JobProgress, TierError> {
         reached!("upload at a stop");
-        let has_more = self.change_manifest(change).await?;
+        let progress = self.change_manifest(change).await?;
         let status = self.status().await?;
         let is_lacking =
             change.manifest().end_offset.max(status.local_start) < status.uploadable_end;
-        if is_lacking && !has_more {
+        if is_lacking && progress == JobProgress::Done {
             self.storage.env.clock.sleep(WAIT_STEP).await;
         }
-        Ok(is_lacking)
+        Ok(if is_lacking { JobProgress::More } else { JobProgress::Done })
     }
 }

@@ -7,12 +7,12 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::TierError;
-use super::job::Job;
+use super::job::{Job, JobProgress};
 use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TxnEnd};
 use ottla_base::reached;
 use ottla_protocol::batch::{BatchBuilder, BatchHeader, build_empty_batch};
 use ottla_remote::Manifest;
-use ottla_storage::Reliance;
+use ottla_storage::CompactedAgainst;
 
 /// An object counts as lost only if it still is after each of these.
 pub(super) const LOSS_PAUSES: [Duration; 3] =
@@ -40,21 +40,8 @@ impl Job<'_> {
         self.storage.on_disk(partition.dir_index(), move || Ok(partition.is_restoring())).await
     }
 
-    /// Whether the bucket has nothing anymore of a log that a sole replica has cut in order to download it.
-    pub(super) async fn has_lost_folder(&self, manifest: &Manifest) -> Result<bool, TierError> {
-        if manifest.end_offset > 0 {
-            return Ok(false);
-        }
-        // A directory that is not mounted lacks its owner too.
-        self.storage.ownership.ask().await?;
-        let partition = self.log.partition.clone();
-        self.storage
-            .on_disk(partition.dir_index(), move || Ok(partition.awaits_own_records()))
-            .await
-    }
-
     /// Ends a download whose topic or folder has left the bucket.
-    pub(super) async fn take_back_own_records(&self) -> Result<(), TierError> {
+    pub(super) async fn take_back_own_records(&self) -> Result<JobProgress, TierError> {
         let mut from = self.position().await?.end_offset;
         let to = self
             .storage
@@ -71,7 +58,8 @@ impl Job<'_> {
             let reading = self.storage.with_log(self.log, move |log, _| {
                 log.read_cut_records(from..to, |it| Some(it.leader_epoch) >= log.last_epoch())
             });
-            self.append_of_copy(reading.await?.into(), 0, Reliance::assumed(to).into()).await?;
+            self.append_of_copy(reading.await?.into(), 0, CompactedAgainst::assumed(to).into())
+                .await?;
             match self.position().await?.end_offset {
                 end if end > from => from = end,
                 end => return self.lead_when_flushed(end).await,

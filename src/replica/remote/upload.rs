@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::TierError;
-use super::job::{Job, Urgency};
+use super::job::{Job, JobProgress, Urgency};
 use super::schedule::SWEEP_INTERVAL;
 use crate::partition::{BucketDuty, TierStatus};
 use ottla_base::common::{Offset, lock};
@@ -38,11 +38,10 @@ pub(super) fn to_transaction(txn: &AbortedTxn) -> Transaction {
 }
 
 impl Job<'_> {
-    /// Returns whether more is to be uploaded at once.
     pub(super) async fn update_bucket(
         &self,
         change: &mut ManifestChange<'_>,
-    ) -> Result<bool, TierError> {
+    ) -> Result<JobProgress, TierError> {
         let previous_upload = lock(&self.log.progress).last_upload;
         let result = self.change_manifest(change).await;
         let is_first_upload =
@@ -98,7 +97,7 @@ impl Job<'_> {
     pub(super) async fn change_manifest(
         &self,
         change: &mut ManifestChange<'_>,
-    ) -> Result<bool, TierError> {
+    ) -> Result<JobProgress, TierError> {
         let Self { storage, log, .. } = self;
         let retention = self.apply_retention(change.manifest()).await;
         let (time, time_ms) = (storage.env.clock.now(), storage.env.clock.wall_ms());
@@ -107,7 +106,7 @@ impl Job<'_> {
         let manifest = change.manifest();
         let config = Arc::clone(&log.partition.config());
         if config.bucket_mode() == BucketMode::Leaving {
-            return self.delete_tiered_records(change, status).await.map(|()| false);
+            return self.delete_tiered_records(change, status).await.map(|()| JobProgress::Done);
         }
         let is_outdated = manifest.is_empty() && manifest.start_offset > status.start_offset;
         let bucket_end = if is_outdated { 0 } else { manifest.end_offset }.max(status.local_start);
@@ -137,14 +136,14 @@ impl Job<'_> {
         if change.manifest().version == 0 && until > change.manifest().end_offset {
             change.swap().await?;
         }
-        let has_more = if is_pruned || (is_due && status.compaction.is_some()) {
-            self.upload_all_or_nothing(change, status).await.map(|()| false)
+        let progress = if is_pruned || (is_due && status.compaction.is_some()) {
+            self.upload_all_or_nothing(change, status).await.map(|()| JobProgress::Done)
         } else {
             self.upload_chunks(change, until).await
         };
         // If only the log has failed, the chunks so far are good.
-        if let Err(TierError::Remote(_)) = has_more {
-            return has_more;
+        if let Err(TierError::Remote(_)) = progress {
+            return progress;
         }
         change.note_cleanup(Cleanup::of(&config));
         let is_caught_up = change.manifest().end_offset >= status.uploadable_end;
@@ -155,21 +154,21 @@ impl Job<'_> {
         if is_caught_up {
             lock(&log.progress).catch_up(time);
         }
-        retention.and(has_more)
+        retention.and(progress)
     }
 
     async fn upload_chunks(
         &self,
         change: &mut ManifestChange<'_>,
         until: Offset,
-    ) -> Result<bool, TierError> {
+    ) -> Result<JobProgress, TierError> {
         self.flush_for_upload(change, until).await?;
         for _ in 0..CHUNKS_PER_SWAP_MAX {
             if self.upload_chunk(change, until).await? != ChunkUpload::Done {
-                return Ok(false);
+                return Ok(JobProgress::Done);
             }
         }
-        Ok(true)
+        Ok(JobProgress::More)
     }
 
     /// A power loss must not leave the bucket ahead of the log. A chunk also says which of its

@@ -6,7 +6,7 @@ use super::tests::{
     UNCHANGED, fetch_as, follower_params, node, node_with, position, proposal, replicate, stored,
     truncate,
 };
-use crate::Reliance;
+use crate::CompactedAgainst;
 use crate::partition::{LeaderRecords, Truncation};
 use crate::testing::{
     TestNode, batch, config_record, partition_change, partition_record, topic_record,
@@ -36,7 +36,7 @@ fn emptied_follower() -> TestNode {
         batches: &bytes::Bytes::new(),
         high_watermark: 4,
         start_offset: 4,
-        gaps: Reliance::NONE.into(),
+        gaps: CompactedAgainst::NONE.into(),
     };
     assert!(node.replicas.follower.append(&node.partition(0), &mut position(&node), &records));
     node
@@ -162,6 +162,19 @@ async fn a_new_partition_does_not_adopt_the_log_of_one_that_a_restore_has_lost()
     node.apply([partition_record(1, 1, 1, &[1]), partition_change(1, 1, UNCHANGED, Some(&[1]))]);
     let replica = node.partition(1).snapshot().unwrap();
     assert_eq!((replica.end_offset, replica.is_leader), (0, true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_has_missed_a_restore_does_not_adopt_its_log_for_a_partition_added_since() {
+    for (first_epoch, end_offset) in [(1_000, 0), (2, 4)] {
+        let mut node = TestNode::with_files(with_first_partition_restored().await.stop().await);
+        let mut added = partition_record(1, 1, 1, &[1]);
+        if let MetadataRecord::Partition(it) = &mut added {
+            (it.first_epoch, it.leader_epoch) = (first_epoch, 1_000);
+        }
+        node.apply([topic_record(), partition_record(1, 0, 1, &[1]), added]);
+        assert_eq!(node.partition(1).snapshot().unwrap().end_offset, end_offset);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -14,6 +14,7 @@ use ottla_base::common::Offset;
 use ottla_base::env::{Env, JobThread, PoolThread};
 use ottla_base::reached;
 use ottla_base::telemetry::Metrics;
+use ottla_protocol::messages::registration::RequestedCut;
 
 /// A log and the copy of its move may each need a checkpoint, and a flush that was already queued can
 /// undo either.
@@ -114,15 +115,45 @@ impl ReplicaFollower {
         truncating.await.unwrap_or(false)
     }
 
-    /// Cuts the damaged sole mirrors among `partitions`, which no fetcher visits. Blocks on the disk.
-    pub(crate) fn cut_damaged_mirrors(&self, partitions: impl IntoIterator<Item = Arc<Partition>>) {
+    /// What the leaders of mirrors ask the controller for, when their sources have other records.
+    pub async fn plan_mirror_cuts(
+        self: &Arc<Self>,
+        cuts: Vec<PendingTruncation>,
+    ) -> Vec<RequestedCut> {
+        let log_dirs = self.log_dirs.clone();
+        let plan = move |PendingTruncation { partition, position, truncation }| {
+            let search = partition.find_divergence(position, &truncation);
+            let search =
+                search.inspect_err(|it| log_dirs.handle_dir_error(partition.dir_index(), it));
+            Some(RequestedCut {
+                topic_id: partition.topic_id.0,
+                partition: partition.index,
+                leader_epoch: position.leader_epoch.0,
+                offset: search.ok()??,
+            })
+        };
+        let planning =
+            self.env.tasks.spawn_blocking(|| cuts.into_iter().filter_map(plan).collect());
+        planning.await.unwrap_or_default()
+    }
+
+    /// Like [`Self::cut_mirrors`], on the blocking pool.
+    pub(crate) fn start_cutting_mirrors(self: &Arc<Self>, partitions: Vec<Arc<Partition>>) {
+        if !partitions.is_empty() {
+            let follower = self.clone();
+            drop(self.env.tasks.spawn_blocking(move || follower.cut_mirrors(partitions)));
+        }
+    }
+
+    /// Makes the cuts of [`Partition::find_own_cut`], which no fetcher asks for. Blocks on the disk.
+    pub(crate) fn cut_mirrors(&self, partitions: impl IntoIterator<Item = Arc<Partition>>) {
         let mirrors = partitions.into_iter().filter(|it| it.has_mirror() && it.is_responsive());
         let truncations = Vec::from_iter(mirrors.filter_map(|partition| {
-            let (position, offset) = partition.find_recopy()?;
-            Some(PendingTruncation { partition, position, truncation: Truncation::Refetch(offset) })
+            let (position, truncation) = partition.find_own_cut()?;
+            Some(PendingTruncation { partition, position, truncation })
         }));
         if !truncations.is_empty() && !self.truncate_now(truncations, &PoolThread) {
-            tracing::error!("a damaged copy is not served until its disk has room to cut it");
+            tracing::error!("a mirror's copy is not served until its disk has room to cut it");
         }
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::tests::*;
-use crate::Reliance;
+use crate::CompactedAgainst;
 use crate::partition::{FollowerStep, LeaderRecords};
 use crate::testing::{TestNode, partition_change};
 use ottla_base::env::{Files, SimFiles};
@@ -64,14 +64,14 @@ async fn a_follower_with_a_full_disk_takes_over_the_log_start_offset() {
         batches: &batches,
         high_watermark: 3,
         start_offset: 1,
-        gaps: Reliance::NONE.into(),
+        gaps: CompactedAgainst::NONE.into(),
     };
     assert!(!node.replicas.follower.append(&node.partition(0), &mut { before }, &records));
     let expected = FollowerStep::Fetch {
         position: before,
         start_offset: 1,
         high_watermark: 2,
-        awaited: Reliance::NONE,
+        awaited: CompactedAgainst::NONE,
     };
     assert_eq!(node.replicas.follower.next_step(&node.partition(0)), expected);
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::PendingTruncation;
-use crate::Reliance;
+use crate::CompactedAgainst;
 use crate::error::{ReplicaClientError, ReplicaError};
 use crate::fetch::{FetchParams, FetchResult};
 use crate::partition::{
@@ -232,7 +232,7 @@ pub(super) fn replicate(
         batches: &batches.concat().into(),
         high_watermark,
         start_offset: 0,
-        gaps: Reliance::NONE.into(),
+        gaps: CompactedAgainst::NONE.into(),
     };
     node.replicas.follower.append(&node.partition(0), &mut { position }, &records)
 }
@@ -534,7 +534,7 @@ async fn a_follower_serves_consumers_and_names_the_leader_once_it_has_fallen_beh
                 batches,
                 high_watermark: 2,
                 start_offset: 1,
-                gaps: Reliance::NONE.into(),
+                gaps: CompactedAgainst::NONE.into(),
             };
             node.replicas.follower.append(&node.partition(0), &mut position(&node), &records);
             let reader = FetchReader::Consumer { rack_brokers: vec![BrokerId(3)] };
@@ -554,8 +554,12 @@ async fn a_follower_serves_consumers_and_names_the_leader_once_it_has_fallen_beh
 async fn a_damaged_follower_serves_no_consumer_and_names_the_leader() {
     let mut node = node(2, &[1, 2], &[]);
     let batches = &[stored(0, 0), stored(1, 0)].concat().into();
-    let records =
-        LeaderRecords { batches, high_watermark: 2, start_offset: 0, gaps: Reliance::NONE.into() };
+    let records = LeaderRecords {
+        batches,
+        high_watermark: 2,
+        start_offset: 0,
+        gaps: CompactedAgainst::NONE.into(),
+    };
     node.replicas.follower.append(&node.partition(0), &mut position(&node), &records);
     assert!(node.partition(0).give_up_corrupt_records(0));
     node.apply([partition_change(1, 0, UNCHANGED, Some(&[2]))]);

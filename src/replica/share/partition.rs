@@ -30,7 +30,7 @@ use ottla_base::env::Instant;
 use ottla_base::env::lock_isolated;
 use ottla_config::{ShareOffsetReset, ShareSettings};
 use ottla_protocol::records::share_state::{SharePartitionKey, ShareState};
-use ottla_storage::Reliance;
+use ottla_storage::CompactedAgainst;
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How often a share partition without locks looks whether it has been reset or deleted.
@@ -216,7 +216,7 @@ impl SharePartition {
             current_leader_epoch: Some(self.leader_epoch),
             last_fetched_epoch: None,
             log_start_offset: -1,
-            reliance: Reliance::NONE,
+            compacted_against: CompactedAgainst::NONE,
             high_watermark: Offset::MAX,
         };
         inner.tickets.push(ticket.clone());

@@ -15,7 +15,7 @@ use crate::partition::{
     FlushScope, LogPolicy, Partition, PartitionCloseReason, ReplicaRole, flushes_every_append,
 };
 use crate::replication::{IsrManager, ReplicaFollower};
-use ottla_base::common::{BrokerId, Offset, TopicId, TopicPartition, lock};
+use ottla_base::common::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition, lock};
 use ottla_base::env::{Clock, Env};
 use ottla_base::telemetry::Metrics;
 use ottla_config::TopicConfig;
@@ -138,6 +138,10 @@ impl ReplicaLifecycle {
         }
         if is_startup {
             self.finish_startup(&unclaimed);
+        } else {
+            let cut = changes.iter().filter(|it| it.1.after.cut_after(LeaderEpoch::NONE).is_some());
+            let replicas = cut.filter_map(|(topic, change)| topic.replica(change.index).ok());
+            self.follower.start_cutting_mirrors(replicas.collect());
         }
         self.log_dirs.schedule_entry_sync();
         // A directory may have failed after a replica was created in it, but before that replica
@@ -146,7 +150,7 @@ impl ReplicaLifecycle {
     }
 
     fn finish_startup(&self, unclaimed: &UnclaimedLogs) {
-        self.follower.cut_damaged_mirrors(self.topics.local_partitions());
+        self.follower.cut_mirrors(self.topics.local_partitions());
         if unclaimed.partition_count() > 0 {
             tracing::warn!(
                 strays = unclaimed.partition_count(),
@@ -359,7 +363,7 @@ impl ReplicaLifecycle {
     fn claim<'a>(
         &'a self,
         topic: &'a Topic,
-        change: &PartitionChange<'_>,
+        change: &PartitionChange<'a>,
         delta: &MetadataDelta,
     ) -> LogClaim<'a> {
         LogClaim {
@@ -370,11 +374,9 @@ impl ReplicaLifecycle {
             assigned_id: change.after.replica_directory(self.broker_id),
             is_startup: delta.is_initial(),
             has_several_brokers: delta.after.has_several_brokers(),
-            has_restarted: change.after.restart_epoch().is_some(),
-            epoch_floor: change.after.epoch_floor(),
+            partition: change.after,
             policy: LogPolicy::new(&topic.config(), change.after),
             is_adding: change.after.adding_replicas.contains(&self.broker_id),
-            is_restored: change.after.restore_point.is_some(),
             is_created: !delta.is_initial()
                 && change.before.is_none()
                 && change.after.restore_point.is_none()

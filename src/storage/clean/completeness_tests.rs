@@ -5,7 +5,7 @@
 
 use std::collections::HashSet;
 
-use super::{LogCopy, Sequel};
+use super::{LogCopy, SourceOffsets};
 use ottla_base::common::Offset;
 
 /// `a` and `b` write their keys and `A` deletes one. `t` and `T` do the same to `a` in the transaction,
@@ -17,8 +17,8 @@ const NOTHING: u8 = b'-';
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Rule {
-    MarkersAreReliedOn,
-    GapsBringTheirReliance,
+    CompactsAgainstMarkers,
+    GapsBringCompactedAgainst,
     LeadersConfirmTheEpoch,
     FollowersCheckPurges,
     PurgesWaitForAFirstCopy,
@@ -39,8 +39,8 @@ struct Slot {
 struct Replica {
     slots: [Slot; LENGTH],
     end: usize,
-    relied_on_until: usize,
-    relied_on_epoch: u8,
+    compacted_until: usize,
+    compacted_epoch: u8,
     purged_below: usize,
     /// How far its leader had purged when its first copy began, until that is in sync.
     known_purges: usize,
@@ -101,14 +101,14 @@ impl Replica {
         }
     }
 
-    fn is_lacking(&self, sequel: Sequel) -> bool {
+    fn is_lacking(&self, source: SourceOffsets) -> bool {
         let copy = LogCopy {
             start_offset: 0,
             end_offset: self.end as Offset,
-            relied_on_until: self.relied_on_until as Offset,
+            compacted_until: self.compacted_until as Offset,
             purged_below: self.known_purges as Offset,
         };
-        copy.completeness(sequel).is_lacking()
+        copy.completeness(source).is_lacking()
     }
 
     fn cut(mut self, end: usize) -> Self {
@@ -122,22 +122,22 @@ impl Replica {
     }
 
     fn rely_on(&mut self, until: usize, epoch: u8) {
-        if until > self.relied_on_until {
-            self.relied_on_until = until;
-            self.relied_on_epoch = epoch;
+        if until > self.compacted_until {
+            self.compacted_until = until;
+            self.compacted_epoch = epoch;
         }
     }
 
-    fn purges(&self) -> Sequel {
-        Sequel::of_same_log(self.purged_below as Offset)
+    fn purges(&self) -> SourceOffsets {
+        SourceOffsets::of_same_log(self.purged_below as Offset)
     }
 
-    /// What `copy` can get from this one of the records that it has relied on.
-    fn sequel_for(&self, copy: &Self) -> Sequel {
-        let until = copy.relied_on_until;
+    /// What `copy` can get from this one of the records that it was compacted against.
+    fn as_source_for(&self, copy: &Self) -> SourceOffsets {
+        let until = copy.compacted_until;
         let has_all =
-            (1..=self.end).contains(&until) && self.slots[until - 1].epoch == copy.relied_on_epoch;
-        Sequel { end_offset: if has_all { until as Offset } else { 0 }, purged_below: 0 }
+            (1..=self.end).contains(&until) && self.slots[until - 1].epoch == copy.compacted_epoch;
+        SourceOffsets { end_offset: if has_all { until as Offset } else { 0 }, purged_below: 0 }
     }
 
     fn common_end(&self, other: &Self) -> usize {
@@ -193,7 +193,7 @@ impl Model {
         let has_open_txn = records.iter().any(|it| is_transactional(it.1))
             && !records.iter().any(|it| is_marker(it.1));
         let until =
-            if has_open_txn && self.keeps(Rule::MarkersAreReliedOn) { copy.end } else { end };
+            if has_open_txn && self.keeps(Rule::CompactsAgainstMarkers) { copy.end } else { end };
         copy.rely_on(until, copy.slots[until - 1].epoch);
         copy
     }
@@ -208,9 +208,9 @@ impl Model {
         let common_end = copy.common_end(leader);
         if common_end < copy.end {
             let rest = copy.cut(common_end);
-            return if rest.is_lacking(Sequel::NONE) { Replica::default() } else { rest };
+            return if rest.is_lacking(SourceOffsets::NONE) { Replica::default() } else { rest };
         }
-        if self.keeps(Rule::LeadersConfirmTheEpoch) && copy.is_lacking(leader.sequel_for(&copy))
+        if self.keeps(Rule::LeadersConfirmTheEpoch) && copy.is_lacking(leader.as_source_for(&copy))
             || self.keeps(Rule::FollowersCheckPurges) && copy.is_lacking(leader.purges())
         {
             return Replica::default();
@@ -224,8 +224,8 @@ impl Model {
             if slot.is_present {
                 break;
             }
-            if self.keeps(Rule::GapsBringTheirReliance) {
-                copy.rely_on(leader.relied_on_until, leader.relied_on_epoch);
+            if self.keeps(Rule::GapsBringCompactedAgainst) {
+                copy.rely_on(leader.compacted_until, leader.compacted_epoch);
             }
         }
         if copy.end == leader.end {
@@ -246,17 +246,19 @@ impl Model {
             self.keeps(Rule::UploadsCheckPurges) && bucket.is_lacking(leader.purges());
         leader.slots[from..end].iter().for_each(|slot| bucket.push(*slot));
         let is_torn =
-            self.keeps(Rule::UploadsAreComplete) && leader.cut(end).is_lacking(Sequel::NONE);
+            self.keeps(Rule::UploadsAreComplete) && leader.cut(end).is_lacking(SourceOffsets::NONE);
         (!misses_purges && !is_torn).then_some(bucket)
     }
 
     /// The follower wins an unclean election, and makes its log continue the bucket.
     fn elect(&self, world: &World) -> World {
         let World { follower: own, bucket, .. } = *world;
-        let sequel =
-            Sequel { purged_below: bucket.purged_below as Offset, ..bucket.sequel_for(&own) };
+        let source = SourceOffsets {
+            purged_below: bucket.purged_below as Offset,
+            ..bucket.as_source_for(&own)
+        };
         let is_lacking =
-            bucket.end > 0 && self.keeps(Rule::ElectedCopiesAskTheBucket) && own.is_lacking(sequel);
+            bucket.end > 0 && self.keeps(Rule::ElectedCopiesAskTheBucket) && own.is_lacking(source);
         let mut leader = if is_lacking { Replica::default() } else { own };
         bucket.slots[leader.end.min(bucket.end)..bucket.end]
             .iter()
@@ -264,7 +266,7 @@ impl Model {
         if is_lacking && !bucket.is_lacking(own.purges()) {
             own.slots[bucket.end.min(own.end)..own.end].iter().for_each(|slot| leader.push(*slot));
         }
-        let has_lost_records = own.end > bucket.end && own.is_lacking(Sequel::NONE);
+        let has_lost_records = own.end > bucket.end && own.is_lacking(SourceOffsets::NONE);
         if has_lost_records && self.keeps(Rule::LostRecordsCountAsPurged) {
             leader.purged_below = own.end;
         }
@@ -275,9 +277,9 @@ impl Model {
         let has_lost_backup = !is_recent(0) || !is_recent(1);
         leader.purged_below = leader.purged_below.max(bucket.purged_below).min(leader.end);
         // The worst case for what was downloaded, and no more than there is.
-        let until = leader.relied_on_until.max(bucket.end).min(leader.end);
-        leader.relied_on_until = until;
-        leader.relied_on_epoch = until.checked_sub(1).map_or(0, |it| leader.slots[it].epoch);
+        let until = leader.compacted_until.max(bucket.end).min(leader.end);
+        leader.compacted_until = until;
+        leader.compacted_epoch = until.checked_sub(1).map_or(0, |it| leader.slots[it].epoch);
         if !leader.is_right() {
             leader.slots.iter_mut().filter(|it| !it.is_present).for_each(|it| it.record = NOTHING);
         }
@@ -319,7 +321,7 @@ impl Model {
         let mut open = vec![World::default()];
         while let Some(world) = open.pop() {
             let is_follower_sound =
-                world.follower.is_lacking(Sequel::NONE) || world.follower.is_right();
+                world.follower.is_lacking(SourceOffsets::NONE) || world.follower.is_right();
             if world.has_lost_backup || !is_follower_sound || !world.bucket.is_right() {
                 return Err(Box::new(world));
             }
@@ -345,8 +347,8 @@ fn no_key_vanishes_or_returns_in_a_copy_that_counts_as_complete() {
 fn each_rule_is_needed() {
     use Rule::*;
     let rules = [
-        MarkersAreReliedOn,
-        GapsBringTheirReliance,
+        CompactsAgainstMarkers,
+        GapsBringCompactedAgainst,
         LeadersConfirmTheEpoch,
         FollowersCheckPurges,
         PurgesWaitForAFirstCopy,

@@ -26,13 +26,13 @@ mod transactions;
 mod view;
 
 #[cfg(test)]
+mod compacted_against_tests;
+#[cfg(test)]
 mod completeness_tests;
 #[cfg(test)]
 mod model_tests;
 #[cfg(test)]
 mod purge_tests;
-#[cfg(test)]
-mod reliance_tests;
 #[cfg(test)]
 mod swap_tests;
 #[cfg(test)]
@@ -49,7 +49,7 @@ use ottla_base::common::Offset;
 use ottla_protocol::batch::RecordScanner;
 use transactions::CleanerTxnTracker;
 
-pub use completeness::{Completeness, LogCopy, Reliance, Sequel};
+pub use completeness::{CompactedAgainst, Completeness, LogCopy, SourceOffsets};
 pub use segments::CleanedSegment;
 pub(crate) use segments::CleanerReader;
 pub use view::{CleanBounds, CleanContext, CleanView, CleanableRange};
@@ -134,8 +134,8 @@ pub fn clean(
     hooks: &mut dyn CleanerHooks,
 ) -> Result<CleanStats, CleanError> {
     let stats = CleanStats::default();
-    let relied_on_until = cleanable.end_offset;
-    let mut pass = CleanerPass { view, context, cleanable, limits, hooks, stats, relied_on_until };
+    let compacted_until = cleanable.end_offset;
+    let mut pass = CleanerPass { view, context, cleanable, limits, hooks, stats, compacted_until };
     let map = pass.build_offset_map()?;
     let clean_until = map.latest_offset() + 1;
     let end_offset = cleanable.end_offset;
@@ -178,7 +178,7 @@ struct CleanerPass<'a> {
     hooks: &'a mut dyn CleanerHooks,
     stats: CleanStats,
     /// The pass uses only the records and markers below this.
-    relied_on_until: Offset,
+    compacted_until: Offset,
 }
 
 impl CleanerPass<'_> {
@@ -212,7 +212,7 @@ impl CleanerPass<'_> {
             }
         }
         let log = &self.context.log;
-        self.relied_on_until =
+        self.compacted_until =
             txns.markers_end(log, unmapped).map_err(|it| log.classify_read_error(it))?;
         Ok(map)
     }
@@ -305,7 +305,7 @@ impl CleanerPass<'_> {
         let mut cleaned = CleanedSegment::create(self.view, group, self.limits.now_ms)?;
         let result = self.copy_retained(&mut cleaned, filter).and_then(|()| {
             cleaned.purged_below = std::mem::take(&mut filter.purged_below);
-            cleaned.relied_on_until = self.relied_on_until;
+            cleaned.compacted_until = self.compacted_until;
             cleaned.finish()?;
             match self.hooks.swap_in(&cleaned)? {
                 true => Ok(cleaned.sync_dir()?),

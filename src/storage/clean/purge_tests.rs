@@ -37,6 +37,6 @@ fn a_copy_of_thinned_batches_knows_that_it_is_compacted() {
     log.roll(NOW).unwrap();
     run_pass(&mut log, None, NOW);
     let batches = log.read(0, 8, usize::MAX, true).unwrap().read().unwrap();
-    copy.append_replicated(&batches, EPOCH, &log.reliance().into(), NOW).unwrap();
-    assert_eq!(copy.reliance().until, 8);
+    copy.append_replicated(&batches, EPOCH, &log.compacted_against().into(), NOW).unwrap();
+    assert_eq!(copy.compacted_against().until, 8);
 }

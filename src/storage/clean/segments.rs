@@ -158,7 +158,7 @@ pub struct CleanedSegment {
     /// The offset after the last tombstone or marker that it lacks because that has expired, or 0.
     pub purged_below: Offset,
     /// What it lacks has given way to records and markers below this offset.
-    pub(super) relied_on_until: Offset,
+    pub(super) compacted_until: Offset,
     /// That of the log when the work began.
     pub(super) truncation_count: u32,
     /// Its swap could be neither finished nor undone, so the next startup needs its files.
@@ -191,7 +191,7 @@ impl CleanedSegment {
             write_buffer: Vec::new(),
             written_bytes: 0,
             purged_below: 0,
-            relied_on_until: 0,
+            compacted_until: 0,
             truncation_count: view.truncation_count,
             is_half_swapped: AtomicBool::new(false),
         })

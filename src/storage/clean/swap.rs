@@ -32,7 +32,7 @@ impl Log {
             return Ok(None);
         }
         invariant!(
-            cleaned.relied_on_until <= self.end_offset(),
+            cleaned.compacted_until <= self.end_offset(),
             "a pass relies on records that are gone"
         );
         if self.segment_to_repair_before_gaps().is_some() {
@@ -40,7 +40,7 @@ impl Log {
         }
         // After a crash, a purge that is not on record would go unnoticed by old copies.
         self.set_purged_below(self.purged_below().max(cleaned.purged_below));
-        self.allow_gaps(self.reliance_below(cleaned.relied_on_until))?;
+        self.allow_gaps(self.records_below(cleaned.compacted_until))?;
         self.replace_segments(cleaned)
     }
 

@@ -13,7 +13,7 @@ use arc_swap::ArcSwap;
 use serde::{Deserialize, Serialize};
 
 use super::log_dir::{DeletedLog, LogDir};
-use crate::clean::Reliance;
+use crate::clean::CompactedAgainst;
 use crate::error::{DiskError, IoContext, StorageError};
 use crate::formats::file_names::{
     FileKind, LogLocation, deleted_dir_name, parse_segment_file, segment_file_name,
@@ -88,7 +88,8 @@ impl StageLogParams<'_> {
         let state = LogState {
             is_never_compacted: !may_have_gaps,
             purged_below,
-            reliance: may_have_gaps.then(|| Reliance::assumed(self.snapshot.end_offset)),
+            compacted_against: may_have_gaps
+                .then(|| CompactedAgainst::assumed(self.snapshot.end_offset)),
             epochs_exact_from: Some(if may_have_gaps { self.snapshot.end_offset } else { 0 }),
             ..LogState::default()
         };

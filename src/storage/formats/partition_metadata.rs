@@ -4,7 +4,7 @@
 //! one sector. So an update in place needs no free space, and a crash leaves it done or undone.
 
 use super::checkpoint::{MalformedFileError, malformed};
-use crate::clean::Reliance;
+use crate::clean::CompactedAgainst;
 use ottla_base::common::{LeaderEpoch, Offset, TopicId};
 
 /// Formats 5 and 6 have only this as their third line, or none.
@@ -15,13 +15,13 @@ const CHECKSUM_KEY: &str = " crc32c=";
 const NEW_LOG_LINE: &str = "\nottla_compacted: never dirty_from=0000000000000000000 \
     purged_below=0000000000000000000 damaged_from=-000000000000000001 crc32c=3740b400\n";
 /// Only a log with gaps has this line. If it is absent, torn or corrupt, a startup assumes the worst.
-const RELIANCE_KEY: &str = "relied_on: ";
+const COMPACTED_AGAINST_KEY: &str = "relied_on: ";
 /// Only a mirror has this line. If it is torn or corrupt, it counts as absent.
 const COPY_KEY: &str = "copy_id: ";
 /// Only a log that may have gaps has this line, after all others. Without it, no epoch's start is exact.
 const EXACT_KEY: &str = "exact_from: ";
 /// Only a mirror that was cut has this line. If it is torn or corrupt, it counts as absent.
-const CUT_KEY: &str = "cut_to_source_ms: ";
+const CUT_KEY: &str = "cut_epoch: ";
 /// Only a tiered log has this line, before that of a mirror. It may be torn only before anything is evicted.
 const TIERED_KEY: &str = "tiered: ";
 const TIERED_LINE_BYTES: usize = 112;
@@ -36,14 +36,14 @@ pub(crate) struct LogState {
     pub first_dirty_offset: Offset,
     pub purged_below: Offset,
     /// Formats before 11 lack this.
-    pub reliance: Option<Reliance>,
+    pub compacted_against: Option<CompactedAgainst>,
     /// This is the largest offset if the log is merely too short, so that it stays true as that grows.
     pub damaged_from: Option<Offset>,
     /// Which of the mirrors with this topic id the log belongs to.
     pub copy_id: Option<i64>,
     pub history: Option<History>,
-    /// The time in the label of a mirror's last cut. See [`crate::Log::source_cut_ms`].
-    pub source_cut_ms: Option<i64>,
+    /// See [`crate::Log::cut_epoch`].
+    pub cut_epoch: Option<LeaderEpoch>,
     /// See [`crate::Log::epochs_exact_from`]. Formats before 17 lack this.
     pub epochs_exact_from: Option<Offset>,
 }
@@ -102,8 +102,9 @@ pub fn has_corrupt_state(file: &str) -> bool {
 fn has_corrupt_history(file: &str) -> bool {
     let line = file.as_bytes().get(FILE_BYTES..FILE_BYTES + TIERED_LINE_BYTES);
     // The later lines begin there if the log is not tiered.
-    let is_later =
-        |line: &[u8]| [COPY_KEY, RELIANCE_KEY].iter().any(|key| line.starts_with(key.as_bytes()));
+    let is_later = |line: &[u8]| {
+        [COPY_KEY, COMPACTED_AGAINST_KEY].iter().any(|key| line.starts_with(key.as_bytes()))
+    };
     line.is_some_and(|it| !it.contains(&0) && !is_later(it)) && History::parse(file).is_none()
 }
 
@@ -142,8 +143,8 @@ impl LogState {
         let mut file = format!("{}\n{}", encode_partition_metadata(topic_id), with_checksum(&line));
         file.extend(self.history.map(History::to_line));
         file.extend(self.copy_id.map(|id| number_line(COPY_KEY, id)));
-        file.extend(self.reliance.map(reliance_line));
-        file.extend(self.source_cut_ms.map(|ms| number_line(CUT_KEY, ms)));
+        file.extend(self.compacted_against.map(compacted_against_line));
+        file.extend(self.cut_epoch.map(|epoch| number_line(CUT_KEY, epoch.0.into())));
         if !self.is_never_compacted {
             file.extend(self.epochs_exact_from.map(|offset| number_line(EXACT_KEY, offset)));
         }
@@ -159,10 +160,12 @@ impl LogState {
         let line = line.unwrap_or_default().trim_end();
         match Self::parse(line).filter(|_| !has_corrupt_history(file)) {
             Some(state) => StateLine::Intact(Self {
-                reliance: parse_reliance(file),
+                compacted_against: parse_compacted_against(file),
                 copy_id: parse_number_line(file, COPY_KEY),
                 history: History::parse(file),
-                source_cut_ms: parse_number_line(file, CUT_KEY),
+                cut_epoch: parse_number_line(file, CUT_KEY)
+                    .and_then(|it| it.try_into().ok())
+                    .map(LeaderEpoch),
                 epochs_exact_from: match state.is_never_compacted {
                     true => Some(0),
                     false => parse_number_line(file, EXACT_KEY),
@@ -195,16 +198,19 @@ fn parse_number_line(file: &str, key: &str) -> Option<i64> {
     without_checksum(&file[file.find(key)?..])?.strip_prefix(key)?.parse().ok()
 }
 
-fn reliance_line(reliance: Reliance) -> String {
-    let epoch = reliance.epoch.unwrap_or(LeaderEpoch::NONE).0;
-    with_checksum(&format!("{RELIANCE_KEY}until={:019} epoch={epoch:010}", reliance.until))
+fn compacted_against_line(compacted_against: CompactedAgainst) -> String {
+    let epoch = compacted_against.epoch.unwrap_or(LeaderEpoch::NONE).0;
+    with_checksum(&format!(
+        "{COMPACTED_AGAINST_KEY}until={:019} epoch={epoch:010}",
+        compacted_against.until
+    ))
 }
 
-fn parse_reliance(file: &str) -> Option<Reliance> {
-    let mut numbers = numbers_in(without_checksum(&file[file.find(RELIANCE_KEY)?..])?);
+fn parse_compacted_against(file: &str) -> Option<CompactedAgainst> {
+    let mut numbers = numbers_in(without_checksum(&file[file.find(COMPACTED_AGAINST_KEY)?..])?);
     let until = numbers.next()?;
     let epoch = i32::try_from(numbers.next()?).ok()?;
-    Some(Reliance { until, epoch: (epoch >= 0).then_some(LeaderEpoch(epoch)) })
+    Some(CompactedAgainst { until, epoch: (epoch >= 0).then_some(LeaderEpoch(epoch)) })
 }
 
 fn with_checksum(line: &str) -> String {
@@ -290,9 +296,9 @@ mod tests {
         let history = History { start_offset: 1, end_offset: 2, newest_ms: 3 };
         for (lines, epoch) in (0..8).zip([None, Some(LeaderEpoch(i32::MAX))].into_iter().cycle()) {
             let state = LogState {
-                reliance: (lines & 4 > 0).then_some(Reliance { until: 9, epoch }),
+                compacted_against: (lines & 4 > 0).then_some(CompactedAgainst { until: 9, epoch }),
                 copy_id: (lines & 2 > 0).then_some(5),
-                source_cut_ms: (lines & 2 > 0).then_some(6),
+                cut_epoch: (lines & 2 > 0).then_some(LeaderEpoch(6)),
                 history: (lines & 1 > 0).then_some(history),
                 epochs_exact_from: (lines & 4 > 0).then_some(8),
                 ..LogState::default()
@@ -311,11 +317,13 @@ mod tests {
     }
 
     #[test]
-    fn the_line_of_a_mirrors_cut_keeps_its_form() {
-        let source_cut_ms = Some(1_700_000_000_000);
-        let state = LogState { copy_id: Some(5), source_cut_ms, ..LogState::default() };
-        let line = "\ncut_to_source_ms: 0000001700000000000 crc32c=2b58d704\n";
-        assert!(state.encode(TopicId::NONE).ends_with(line));
+    fn the_line_of_an_earlier_formats_cut_is_passed_over() {
+        let state = LogState { copy_id: Some(5), ..LogState::default() };
+        let line = "cut_to_source_ms: 0000001700000000000 crc32c=2b58d704\n";
+        assert_eq!(
+            LogState::decode(&(state.encode(TopicId::NONE) + line)),
+            StateLine::Intact(state)
+        );
     }
 
     #[test]

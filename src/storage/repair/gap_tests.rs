@@ -13,7 +13,7 @@ fn a_raised_offset_does_not_pass_for_a_gap_of_compaction_after_a_crash() {
             }
             append(&mut replica.log, &record).unwrap();
         }
-        replica.log.allow_gaps(Reliance::assumed(1_000)).unwrap();
+        replica.log.allow_gaps(CompactedAgainst::assumed(1_000)).unwrap();
         replica.edit(0, |segment| segment[record.bytes.len() + 6] ^= 0xff);
         assert_eq!(replica.restart(|_| {}).log.damaged_from(), Some(1));
     }
@@ -21,7 +21,7 @@ fn a_raised_offset_does_not_pass_for_a_gap_of_compaction_after_a_crash() {
 
 #[test]
 fn the_last_batch_follows_a_gap_only_where_compaction_has_been() {
-    for (relied_on_until, is_orderly, damaged_from) in
+    for (compacted_until, is_orderly, damaged_from) in
         [(1, false, Some(2)), (1, true, Some(0)), (1_000, false, None)]
     {
         let mut replica = Replica::empty(LogConfig { compacted: true, ..small_config() });
@@ -29,7 +29,7 @@ fn the_last_batch_follows_a_gap_only_where_compaction_has_been() {
         for _ in 0..3 {
             append(&mut replica.log, &record).unwrap();
         }
-        replica.log.allow_gaps(Reliance::assumed(relied_on_until)).unwrap();
+        replica.log.allow_gaps(CompactedAgainst::assumed(compacted_until)).unwrap();
         replica.edit(0, |segment| segment[2 * record.bytes.len() + 7] ^= 0x40);
         let (_dir, log) = match is_orderly {
             true => {
@@ -58,7 +58,7 @@ fn copy_batch(replica: &mut Replica, offset: Offset) {
     builder.push(NOW, Some(b"k"), Some(b"v"), &[]);
     replica
         .log
-        .append_copied(&builder.build(), &Reliance::assumed(offset + 1).into(), NOW)
+        .append_copied(&builder.build(), &CompactedAgainst::assumed(offset + 1).into(), NOW)
         .unwrap();
 }
 

@@ -71,7 +71,7 @@ pub struct SegmentRepair {
     producers: ProducerTable,
     /// By the offset of the marker.
     aborted_txns: BTreeMap<Offset, AbortedTxn>,
-    /// The sources' compaction has relied on no record from here on.
+    /// The sources were compacted against no record from here on.
     committed_until: Offset,
     /// Whole segments are missing after `source`, and the rest does not fit into `copy`.
     is_full: bool,
@@ -140,7 +140,7 @@ impl Log {
         // The source had compacted the range further than this log.
         let has_shrunk = repair.copy.size_bytes() < repair.source.size_bytes;
         if repair.gap_meaning == GapMeaning::Compaction && has_shrunk {
-            self.allow_gaps(self.reliance_below(repair.committed_until))?;
+            self.allow_gaps(self.records_below(repair.committed_until))?;
         }
         let old = self.replace_segments(&repair.copy)?;
         if old.is_some() && repair.is_full && self.insert_empty_segment(repair, now_ms).is_err() {

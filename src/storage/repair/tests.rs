@@ -1,6 +1,6 @@
 //! Checks and repairs of a log on a simulated disk. An equal log on another disk is the replica.
 
-use crate::Reliance;
+use crate::CompactedAgainst;
 use std::path::PathBuf;
 
 use bytes::Bytes;
@@ -59,7 +59,7 @@ impl Replica {
             builder.push(NOW, None, Some(value.as_bytes()), &[]);
             replica
                 .log
-                .append_replicated(&builder.build(), EPOCH, &Reliance::NONE.into(), NOW)
+                .append_replicated(&builder.build(), EPOCH, &CompactedAgainst::NONE.into(), NOW)
                 .unwrap();
         }
         replica
@@ -273,7 +273,7 @@ fn removed_first_segments_return_unless_there_is_no_other_replica() {
 #[test]
 fn a_compacted_log_that_lacks_its_first_data_file_is_damaged_from_its_start() {
     let mut replica = Replica::filled();
-    replica.log.allow_gaps(Reliance::NONE).unwrap();
+    replica.log.allow_gaps(CompactedAgainst::NONE).unwrap();
     let path = replica.path(0);
     let mut replica = replica.restart(|disk| disk.files.remove_file(&path).unwrap());
     assert_eq!(replica.log.settle_lost_start(true, NOW), Some(0));
@@ -379,7 +379,10 @@ fn a_removed_segment_is_fetched_again_once_the_log_may_have_been_compacted() {
         ("a leader has sent a gap", |replica| {
             let mut builder = BatchBuilder::new(40);
             builder.push(NOW, None, Some(b"v"), &[]);
-            replica.log.append_copied(&builder.build(), &Reliance::NONE.into(), NOW).unwrap();
+            replica
+                .log
+                .append_copied(&builder.build(), &CompactedAgainst::NONE.into(), NOW)
+                .unwrap();
         }),
         ("an earlier release has compacted it", |replica| {
             replica.disk.write_checkpoint("cleaner-offset-checkpoint", 7);

@@ -55,14 +55,14 @@ impl LogDir {
                 *damaged_from = log.damaged_from();
             }
             // A pass flushes the log and checkpoints the high watermark before it begins.
-            log.assume_missing_reliance(match *committed_offset {
+            log.assume_compacted_against(match *committed_offset {
                 0 => log.end_offset(),
                 offset if damaged_from.is_some() => offset,
                 offset => offset.min(log.end_offset()),
             });
             reached!(
                 "damage in the cleaned part",
-                damaged_from.is_some_and(|it| it < log.reliance().until)
+                damaged_from.is_some_and(|it| it < log.compacted_against().until)
             );
             let whole_until = damaged_from.unwrap_or(log.end_offset());
             log.set_first_dirty_offset(log.first_dirty_offset().min(whole_until));
@@ -78,7 +78,7 @@ impl LogDir {
             loaded.logs.iter_mut().map(|it| &mut *it.log).filter(|it| !it.is_state_stored());
         let stored = try_map_parallel(params.threads, changed.collect(), Log::store_state);
         for entry in loaded.logs.iter_mut().filter(|it| !it.is_future) {
-            entry.log.update_segment_list(None);
+            entry.log.renew_segment_list()?;
         }
         // The old rows show the loss until the state does. After that they would mislead a recovery.
         let remove_rows = |recreated: Vec<TopicPartition>| {

@@ -24,7 +24,7 @@ use crate::writing::flush::run_flush_plans;
 use crate::writing::load::LogLoader;
 use crate::writing::log::{Log, LogConfig};
 use crate::writing::state::StateFile;
-use ottla_base::common::{IntoBTree, Offset, TopicId, TopicPartition};
+use ottla_base::common::{IntoBTree, LeaderEpoch, Offset, TopicId, TopicPartition};
 use ottla_base::env::{Dir, DirEntry, Files, OpenMode, Syncer, try_map_parallel};
 
 /// The arguments of [`LogDir::load`].
@@ -488,6 +488,8 @@ fn assume_worst_state(log: &mut Log) {
 /// For a log that has lost its state: all of it may be dirty, and any tombstone may be gone.
 fn assume_worst_compaction(log: &mut Log) {
     log.set_first_dirty_offset(0);
+    // Making a mirror's cuts again would take the records that have followed them.
+    log.set_cut_epoch(Some(LeaderEpoch(i32::MAX)));
     if log.config().compacted {
         log.set_purged_below(log.active_base_offset());
     }

@@ -1,6 +1,6 @@
 //! Tests of checkpoint rows that are dropped, and of the fsyncs that this costs.
 
-use crate::Reliance;
+use crate::CompactedAgainst;
 use crate::directory::log_dir::LogDir;
 use crate::error::DiskError;
 use crate::formats::checkpoint::{CheckpointOffsets, HIGH_WATERMARK_FILE, LOG_START_FILE};
@@ -113,7 +113,7 @@ fn checkpointed_log() -> (TestDisk, LogDir, Log) {
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     // Recovery would flush a log that was never compacted.
-    log.allow_gaps(Reliance::NONE).unwrap();
+    log.allow_gaps(CompactedAgainst::NONE).unwrap();
     fill(&mut log, RECORDS as _);
     log.roll(NOW).unwrap();
     log.flush().unwrap();

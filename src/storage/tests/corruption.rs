@@ -1,7 +1,7 @@
 //! Tests with corrupt, missing and foreign files. Reads must return only records that were written,
 //! unreadable data must be reported, and rebuildable files must be rebuilt.
 
-use crate::Reliance;
+use crate::CompactedAgainst;
 use std::path::PathBuf;
 
 use crate::directory::log_dir::LogDirOptions;
@@ -395,7 +395,7 @@ fn offset_gaps_in_an_imported_log_survive_every_later_recovery() {
         for offset in (0..60).step_by(3) {
             let mut sparse = ottla_protocol::batch::BatchBuilder::new(offset);
             sparse.push(NOW, None, Some(b"kept"), &[]);
-            log.append_copied(&sparse.build(), &Reliance::NONE.into(), NOW).unwrap();
+            log.append_copied(&sparse.build(), &CompactedAgainst::NONE.into(), NOW).unwrap();
         }
         disk.shut_down(dir, log);
         let checkpoint = disk.path.join("recovery-point-offset-checkpoint");
@@ -476,7 +476,7 @@ fn a_sealed_segment_that_has_lost_its_end_is_found_and_can_be_cut_away() {
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     fill(&mut log, 30);
-    log.allow_gaps(Reliance::NONE).unwrap();
+    log.allow_gaps(CompactedAgainst::NONE).unwrap();
     let segment = log.segments()[1];
     let path = log.location().segment_path(segment.base_offset, FileKind::Log);
     let bytes = disk.files.read(&path).unwrap();

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::testing::{NOW, TestDisk, row};
-use crate::{Log, LogConfig, Reliance, SourceGaps};
+use crate::{CompactedAgainst, Log, LogConfig, SourceGaps};
 use ottla_base::common::{EpochStarts, LeaderEpoch, Offset};
 use ottla_base::env::fault_sweep::sweep_faults;
 use ottla_protocol::batch::BatchBuilder;
@@ -27,7 +27,10 @@ fn batches(places: &[(Offset, i32)]) -> Bytes {
 }
 
 fn told() -> SourceGaps {
-    SourceGaps { reliance: Reliance::assumed(13), epoch_starts: EpochStarts::new(&STARTS, 0) }
+    SourceGaps {
+        compacted_against: CompactedAgainst::assumed(13),
+        epoch_starts: EpochStarts::new(&STARTS, 0),
+    }
 }
 
 fn exact_starts(log: &Log) -> Vec<(LeaderEpoch, Offset)> {
@@ -79,7 +82,7 @@ fn a_copy_that_was_not_told_passes_on_only_what_it_has_seen() {
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     let places = [(0, 1), (9, 3), (10, 4)];
-    log.append_copied(&batches(&places), &Reliance::assumed(11).into(), NOW).unwrap();
+    log.append_copied(&batches(&places), &CompactedAgainst::assumed(11).into(), NOW).unwrap();
     disk.shut_down(dir, log);
     let log = disk.reopen(Some(7)).1;
     assert_eq!(exact_starts(&log), [(LeaderEpoch(3), 9), (LeaderEpoch(4), 10)]);

@@ -1,6 +1,6 @@
 //! A tiered log keeps its start, which decides what the bucket may delete.
 
-use crate::Reliance;
+use crate::CompactedAgainst;
 use crate::testing::*;
 use crate::{CutCause, History, LocalBase, Log, LogConfig, LogDir};
 use ottla_base::common::LeaderEpoch;
@@ -106,7 +106,7 @@ fn a_new_replica_learns_the_producers_and_aborts_of_a_leader_that_has_lost_its_s
         append(leader, &producer_batch(2, 0, 1, 1, true)).unwrap();
     });
     let batches = leader.read(4, 7, usize::MAX, true).unwrap().read().unwrap();
-    log.append_copied(&batches, &Reliance::NONE.into(), NOW).unwrap();
+    log.append_copied(&batches, &CompactedAgainst::NONE.into(), NOW).unwrap();
     let producers = |log: &Log| {
         let entries = log.producers().iter();
         Vec::from_iter(entries.map(|(id, it)| (id, it.last_sequence(), it.txn_first_offset)))
@@ -137,7 +137,7 @@ fn a_move_whose_first_batch_follows_a_gap_keeps_the_start() {
     let header = batch.patched_header(9, EPOCH, None);
     log.append_copied(
         &[&header, &batch.bytes[header.len()..]].concat().into(),
-        &Reliance::NONE.into(),
+        &CompactedAgainst::NONE.into(),
         NOW,
     )
     .unwrap();
@@ -161,24 +161,6 @@ fn a_corrupt_start_is_damage() {
     let state = String::from_utf8(disk.files.read(&path).unwrap()).unwrap();
     disk.files.write(&path, state.replace(" start=0", " start=1").as_bytes()).unwrap();
     assert_eq!(disk.reopen(Some(7)).1.damaged_from(), Some(0));
-}
-
-#[test]
-fn a_gap_does_not_pass_for_the_last_batch_of_a_copy() {
-    let (_disk, mut log) = new_replica();
-    let batch = batch(&[(NOW, "v")]);
-    let header = batch.patched_header(9, LeaderEpoch(EPOCH.0 + 2), None);
-    log.append_copied(
-        &[&header, &batch.bytes[header.len()..]].concat().into(),
-        &Reliance::NONE.into(),
-        NOW,
-    )
-    .unwrap();
-    let has = |end_offset, step| log.has_last_batch_of(end_offset, LeaderEpoch(EPOCH.0 + step));
-    assert!(has(10, 2).unwrap());
-    for (end_offset, step) in [(8, 0), (8, 1), (8, 2), (10, 1), (11, 2)] {
-        assert!(!has(end_offset, step).unwrap(), "{end_offset} {step}");
-    }
 }
 
 #[test]

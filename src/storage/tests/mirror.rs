@@ -1,6 +1,6 @@
 //! The untrusted batches of another cluster.
 
-use crate::Reliance;
+use crate::CompactedAgainst;
 use crate::testing::{NOW, TestDisk, marker, producer_batch, row, small_config};
 use crate::{Log, LogClientError, LogConfig, StorageError};
 use ottla_base::common::{LeaderEpoch, Offset, ProducerId, VerificationGuard};
@@ -27,7 +27,12 @@ fn two_records(offset: Offset, change: fn(&mut BatchHeader)) -> Vec<u8> {
 /// Returns why the batches are refused.
 fn append(log: &mut Log, batches: &[u8]) -> Option<&'static str> {
     match log
-        .append_mirrored(&batches.to_vec().into(), LEADER_EPOCH, &Reliance::NONE.into(), NOW)
+        .append_mirrored(
+            &batches.to_vec().into(),
+            LEADER_EPOCH,
+            &CompactedAgainst::NONE.into(),
+            NOW,
+        )
         .err()?
     {
         StorageError::Client(LogClientError::InvalidCopy { problem, .. }) => Some(problem),
@@ -82,7 +87,7 @@ fn no_records_below_the_start_reach_into_the_batch_that_it_lies_in() {
     log.set_copy_id(1);
     assert_eq!(append(&mut log, &[0, 5].map(|it| two_records(it, |_| {})).concat()), None);
     log.advance_start_offset(1).unwrap();
-    assert_eq!([1, 5].map(|it| log.batches_end_below(it).unwrap()), [1, 2]);
+    assert_eq!([1, 5].map(|it| log.end_after_cut(it).unwrap()), [1, 2]);
 }
 
 /// The source may have been compacted only in the past.

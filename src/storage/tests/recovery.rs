@@ -1,6 +1,6 @@
 //! Tests of reopening a log after a clean shutdown, a kill or a power loss.
 
-use crate::Reliance;
+use crate::CompactedAgainst;
 use std::path::Path;
 
 use super::set_aside::three_segments;
@@ -149,7 +149,7 @@ fn an_interrupted_cleaning_is_finished_or_undone() {
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     fill(&mut log, 30);
-    log.allow_gaps(Reliance::NONE).unwrap();
+    log.allow_gaps(CompactedAgainst::NONE).unwrap();
     let bases: Vec<i64> = log.segments().iter().map(|segment| segment.base_offset).collect();
     disk.shut_down(dir, log);
     let at = |base: i64, suffix: &str| disk.path.join(format!("orders-0/{base:020}{suffix}"));
@@ -297,7 +297,7 @@ fn the_cleaners_gap_before_a_cut_is_no_damage_after_a_crash() {
     fill(&mut log, 5);
     log.roll(NOW).unwrap();
     fill(&mut log, 4);
-    log.allow_gaps(Reliance::NONE).unwrap();
+    log.allow_gaps(CompactedAgainst::NONE).unwrap();
     log.set_first_dirty_offset(5);
     log.flush().unwrap();
     log.lose_records_from(5, NOW).unwrap();
@@ -325,7 +325,7 @@ fn a_compacted_log_is_damaged_if_a_sealed_segment_has_lost_its_end() {
         fill(&mut log, 5);
         log.roll(NOW).unwrap();
         fill(&mut log, 4);
-        log.allow_gaps(Reliance::NONE).unwrap();
+        log.allow_gaps(CompactedAgainst::NONE).unwrap();
         if is_flushed {
             log.flush().unwrap();
         }
@@ -345,14 +345,14 @@ fn a_compacted_log_is_damaged_if_a_sealed_segment_has_lost_its_end() {
 /// With the later segment, its commit would also count for the aborted record.
 #[test]
 fn a_compacted_log_ends_where_a_power_loss_has_taken_a_marker_that_no_cleaner_has_seen() {
-    for (relied_on_until, end_offset) in [(1, 3), (4, 6)] {
+    for (compacted_until, end_offset) in [(1, 3), (4, 6)] {
         let disk = TestDisk::new(LogConfig { compacted: true, ..small_config() });
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         fill(&mut log, 2);
         log.flush().unwrap();
         dir.write_checkpoints([row(&log)]).unwrap();
-        log.allow_gaps(Reliance::assumed(relied_on_until)).unwrap();
+        log.allow_gaps(CompactedAgainst::assumed(compacted_until)).unwrap();
         append(&mut log, &producer_batch(1, 0, 0, 1, true)).unwrap();
         let kept_bytes = log.size_bytes() as usize;
         log.append_marker(&marker(1, 0, false, 0), None, 0, EPOCH, NOW).unwrap();
@@ -382,7 +382,8 @@ fn a_copy_of_a_compacted_log_is_damaged_if_it_loses_a_segments_end_before_its_fi
             }
             let mut builder = BatchBuilder::new(offset);
             builder.push(NOW, Some(b"key"), Some(b"value"), &[]);
-            log.append_replicated(&builder.build(), EPOCH, &Reliance::NONE.into(), NOW).unwrap();
+            log.append_replicated(&builder.build(), EPOCH, &CompactedAgainst::NONE.into(), NOW)
+                .unwrap();
         }
         drop((dir, log));
         disk.sim.kill();
@@ -414,7 +415,7 @@ fn a_log_is_damaged_if_a_segment_was_removed_after_a_clean_shutdown() {
         let dir = disk.open().unwrap();
         let mut log = disk.create(&dir);
         if compacted {
-            log.allow_gaps(Reliance::NONE).unwrap();
+            log.allow_gaps(CompactedAgainst::NONE).unwrap();
         }
         for _ in 0..3 {
             fill(&mut log, 5);

@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 
 use crate::testing::{NOW, TestDisk, fill, small_config};
-use crate::{CutCause, LoadedLog, Log, LogConfig, LogDir, Reliance};
+use crate::{CompactedAgainst, CutCause, LoadedLog, Log, LogConfig, LogDir};
 use ottla_base::common::Offset;
+use ottla_base::env::OpenMode;
 use ottla_base::env::fault_sweep::sweep_faults;
 
 /// A log with gaps in the segments 0, 7 and 14, which ends at 20. It is flushed, but no checkpoint says so.
@@ -13,7 +14,7 @@ fn compacted_log() -> (TestDisk, LogDir, Log) {
     let dir = disk.open().unwrap();
     let mut log = disk.create(&dir);
     fill(&mut log, 20);
-    log.allow_gaps(Reliance::assumed(20)).unwrap();
+    log.allow_gaps(CompactedAgainst::assumed(20)).unwrap();
     log.flush().unwrap();
     (disk, dir, log)
 }
@@ -119,5 +120,19 @@ fn the_sweep_of_each_change_of_the_segments_leaves_no_loss() {
             let loaded = disk.load(&disk.open().unwrap(), None).logs.remove(0);
             assert_eq!((loaded.log.lost_start(), loaded.log.lost_from()), (None, None));
         });
+    }
+}
+
+/// The next records would count as flushed, and a recovery would not cut them where they are torn.
+#[test]
+fn a_power_loss_does_not_bring_the_entry_of_lost_bytes_back() {
+    for seed in 0..8 {
+        let (disk, dir, log) = compacted_log();
+        disk.shut_down(dir, log);
+        disk.files.write(&segment(&disk, 14), &[]).unwrap();
+        disk.files.open(&segment(&disk, 14), OpenMode::ReadWrite).unwrap().sync_data().unwrap();
+        drop(load_after_kill(&disk));
+        disk.sim.crash(seed);
+        assert_eq!(load_after_kill(&disk).log.flushed_end_at_start(), 14, "seed {seed}");
     }
 }

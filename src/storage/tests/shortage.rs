@@ -1,7 +1,7 @@
 //! Tests of temporary descriptor and memory shortages: no data is lost, and retries succeed.
 
+use crate::CompactedAgainst;
 use crate::Log;
-use crate::Reliance;
 use crate::error::DiskError;
 use crate::testing::*;
 use ottla_base::common::{LeaderEpoch, Offset, VerificationGuard};
@@ -95,7 +95,7 @@ fn a_follower_whose_empty_log_is_half_restarted_goes_offline() {
     log.restart_at(2, NOW).unwrap();
     disk.run_out_of_descriptors(0);
     assert!(
-        log.append_replicated(&batches, EPOCH, &Reliance::NONE.into(), NOW)
+        log.append_replicated(&batches, EPOCH, &CompactedAgainst::NONE.into(), NOW)
             .unwrap_err()
             .fails_directory()
     );

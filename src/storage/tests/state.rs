@@ -1,6 +1,6 @@
 //! What a log remembers across restarts, full disks and upgrades.
 
-use crate::Reliance;
+use crate::CompactedAgainst;
 use crate::testing::*;
 use crate::{CutCause, Log, LogDir};
 use ottla_base::env::fault_sweep::{Ending, sweep_faults};
@@ -13,7 +13,7 @@ fn cleaned_log() -> (TestDisk, LogDir, Log) {
     fill(&mut log, 20);
     log.flush().unwrap();
     log.set_first_dirty_offset(14);
-    log.allow_gaps(Reliance::NONE).unwrap();
+    log.allow_gaps(CompactedAgainst::NONE).unwrap();
     dir.write_checkpoints([row(&log)]).unwrap();
     (disk, dir, log)
 }
@@ -48,7 +48,7 @@ fn a_full_disk_that_refuses_a_new_line_leaves_the_others_intact() {
     fill(&mut log, 20);
     log.flush().unwrap();
     disk.sim.set_full(true);
-    assert!(log.allow_gaps(Reliance::assumed(14)).is_err());
+    assert!(log.allow_gaps(CompactedAgainst::assumed(14)).is_err());
     let file = disk.files.read(&disk.path.join("orders-0/partition.metadata")).unwrap();
     assert!(!crate::has_corrupt_state(&String::from_utf8_lossy(&file)));
 }

@@ -1,7 +1,7 @@
 //! Appending the batches of another log as they are, for followers and for future logs.
 
 use super::log::{BatchRun, Log, LogConfig};
-use crate::clean::Reliance;
+use crate::clean::CompactedAgainst;
 use crate::error::DiskError;
 use bytes::{Buf, Bytes};
 use ottla_base::common::{EpochStarts, LeaderEpoch, Offset};
@@ -11,24 +11,24 @@ use ottla_protocol::batch::{self, BatchHeader, compute_crc, parse_txn_marker};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SourceGaps {
     /// A compacted copy takes this on with the first gap.
-    pub reliance: Reliance,
+    pub compacted_against: CompactedAgainst,
     pub epoch_starts: EpochStarts,
 }
 
-impl From<Reliance> for SourceGaps {
-    fn from(reliance: Reliance) -> Self {
-        Self { reliance, epoch_starts: EpochStarts::UNKNOWN }
+impl From<CompactedAgainst> for SourceGaps {
+    fn from(compacted_against: CompactedAgainst) -> Self {
+        Self { compacted_against, epoch_starts: EpochStarts::UNKNOWN }
     }
 }
 
 impl Log {
     /// What a copy that ends at `offset` needs to know of this log's gaps. It is nothing for one that
-    /// has reached the last leader epoch, and all that compaction has relied on.
+    /// has reached the last leader epoch, and all that it was compacted against.
     #[inline]
     pub fn gaps_from(&self, offset: Offset) -> SourceGaps {
         let mut gaps = SourceGaps::default();
-        if self.reliance().until > offset {
-            gaps.reliance = self.reliance();
+        if self.compacted_against().until > offset {
+            gaps.compacted_against = self.compacted_against();
         }
         let may_cross_epochs = offset <= self.epochs.latest_start_offset().min(self.end_offset - 1);
         if may_cross_epochs && !self.is_never_compacted() {
@@ -136,8 +136,8 @@ impl Log {
         now_ms: i64,
     ) -> Result<(), DiskError> {
         if self.start_offset >= self.end_offset {
-            // What an emptied log had relied on does not concern its new records.
-            self.set_reliance(Reliance::NONE);
+            // What an emptied log was compacted against does not concern its new records.
+            self.set_compacted_against(CompactedAgainst::NONE);
         }
         self.store_state()?;
         // These batches continue the source's producers, whatever this replica has forgotten as a leader.
@@ -168,7 +168,11 @@ impl Log {
             }
             if has_gap {
                 self.check_before_gap()?;
-                self.allow_gaps(if config.compacted { gaps.reliance } else { Reliance::NONE })?;
+                self.allow_gaps(if config.compacted {
+                    gaps.compacted_against
+                } else {
+                    CompactedAgainst::NONE
+                })?;
                 let gap = self.end_offset..header.base_offset;
                 self.copy_gap_epochs(gap, header.leader_epoch, &gaps.epoch_starts)?;
             }
@@ -237,7 +241,7 @@ mod tests {
             log.append_replicated(
                 &it.clone().into(),
                 LeaderEpoch(epoch),
-                &Reliance::NONE.into(),
+                &CompactedAgainst::NONE.into(),
                 NOW,
             )
         });
@@ -263,7 +267,7 @@ mod tests {
     fn a_copy_whose_first_records_are_compacted_away_keeps_its_start() {
         let disk = TestDisk::new(LogConfig::default());
         let mut log = disk.create(&disk.open().unwrap());
-        log.append_copied(&leader_batches()[3].clone().into(), &Reliance::NONE.into(), NOW)
+        log.append_copied(&leader_batches()[3].clone().into(), &CompactedAgainst::NONE.into(), NOW)
             .unwrap();
         assert_eq!(log.start_offset()..log.end_offset(), 0..4);
     }

@@ -6,7 +6,10 @@
 use super::local_base::LocalBase;
 use super::log::Log;
 use crate::error::DiskError;
+use crate::reading::view::LogView;
+use crate::segments::batch_reader::HeaderReader;
 use ottla_base::common::Offset;
+use ottla_protocol::batch::BatchHeader;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Cut {
@@ -101,7 +104,7 @@ impl Log {
     /// Whether a cut takes more than the source can see: the log's start, or records with gaps.
     fn starts_over(&self, offset: Offset) -> bool {
         let first = self.first_base_offset();
-        offset < first || (offset == first && self.reliance().until > 0)
+        offset < first || (offset == first && self.compacted_against().until > 0)
     }
 
     /// The source would continue what a crash has left of the log, so that counts as damaged meanwhile.
@@ -142,6 +145,47 @@ impl Log {
             Err(error) if error.is_corruption() => Ok(offset),
             result => Ok(result?.max(local_start)),
         }
+    }
+
+    /// Where the records below `offset` end, or else the log's start. A batch goes as a whole, so a gap
+    /// before the one that has `offset` counts too.
+    ///
+    /// # Errors
+    /// [`DiskError`] if the headers near `offset` cannot be read.
+    fn batches_end_below(&self, offset: Offset) -> Result<Offset, DiskError> {
+        if self.is_never_compacted() {
+            return Ok(offset);
+        }
+        let Some(last) = self.last_batch_below(offset)? else { return Ok(self.start_offset) };
+        if last.next_offset() > offset && last.base_offset > self.local_start_offset() {
+            let end = self.batches_end_below(last.base_offset)?;
+            return Ok(if end < last.base_offset { end } else { offset });
+        }
+        // A log may start inside a batch, and so may that batch's epoch.
+        Ok(last.next_offset().min(offset).max(self.start_offset))
+    }
+
+    /// The last batch that begins below `offset`.
+    fn last_batch_below(&self, offset: Offset) -> Result<Option<BatchHeader>, DiskError> {
+        let view = LogView::new(self);
+        view.read(|| {
+            for segment in (0..=view.segment_index(offset - 1)).rev().map(|it| view.segment(it)) {
+                let position = match segment.sealed {
+                    Some(sealed) => sealed.position_before(offset - 1)?,
+                    None => self.active.position_before(offset - 1),
+                };
+                let mut headers = HeaderReader::new(segment.file, position, segment.size_bytes)?;
+                let mut last = None;
+                while let Some((_, header)) = headers.next()?.filter(|it| it.1.base_offset < offset)
+                {
+                    last = Some(header);
+                }
+                if last.is_some() {
+                    return Ok(last);
+                }
+            }
+            Ok(None)
+        })
     }
 
     /// Where to cut for records that are damaged from `offset` on. Their segment goes as a whole, which

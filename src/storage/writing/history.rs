@@ -147,21 +147,6 @@ impl Log {
         end_offset <= self.end_offset && has_epoch
     }
 
-    /// Whether the log has the very batch that a copy ends with. A mirror that was cut may have a gap
-    /// there, which [`Self::continues`] takes for compaction's.
-    ///
-    /// # Errors
-    /// [`DiskError`] if the headers near `end_offset` cannot be read.
-    pub fn has_last_batch_of(
-        &self,
-        end_offset: Offset,
-        last_epoch: LeaderEpoch,
-    ) -> Result<bool, DiskError> {
-        Ok(end_offset <= self.end_offset
-            && self.epoch_for_offset(end_offset - 1) == Some(last_epoch)
-            && self.batches_end_below(end_offset)? == end_offset)
-    }
-
     /// The transactions that begin below `offset`, and whose abort markers are local.
     pub fn local_aborts_below(&self, offset: Offset) -> Result<Vec<AbortedTxn>, DiskError> {
         let first = self.first_base_offset();

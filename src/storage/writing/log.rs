@@ -100,6 +100,29 @@ pub(super) struct BatchRun {
 }
 
 /// The log of one partition. Its owner guards it with the partition lock.
+///
+/// These are its offsets, with those of a log whose first 40 records are deleted and next 20 evicted:
+///
+/// | offset | example | the records below it |
+/// |---|---|---|
+/// | [`Self::start_offset`] | 40 | are deleted. It may lie inside a batch. |
+/// | [`Self::local_start_offset`] | 60 | are deleted, or only in the bucket. |
+/// | [`Self::active_base_offset`] | 80 | are in sealed segments. |
+/// | [`Self::recovery_point`] | 79 | need no scan after a crash, since their indexes are durable too. |
+/// | [`Self::durable_until`] | 90 | are flushed. |
+/// | [`Self::end_offset`] | 100 | are all there are. |
+/// | [`Self::damaged_from`] | none | are whole. The log has lost later ones. |
+/// | [`Self::epochs_exact_from`] | 0 | may, in a gap, count to an earlier leader epoch than their own. |
+/// | [`Self::first_dirty_offset`] | 0 | have been through the cleaner. |
+/// | [`Self::compacted_against`] | 0 | may have displaced earlier records of their keys. |
+/// | [`Self::purged_below`] | 0 | may lack tombstones and markers, which have expired. |
+///
+/// - `start_offset <= local_start_offset <= end_offset`
+/// - `recovery_point <= durable_until <= end_offset`
+/// - `active_base_offset`, `damaged_from` and `epochs_exact_from` are at most `end_offset`.
+/// - `compacted_against` and `purged_below` exceed `end_offset` while a copy catches up with its source.
+///
+/// The high watermark is the partition's, and is at most `end_offset` too.
 pub struct Log {
     pub(super) dir: Arc<LogDirContext>,
     pub(super) location: Arc<LogLocation>,

@@ -11,8 +11,6 @@ use super::copy::SourceGaps;
 use super::log::Log;
 use super::producer_state::{NO_COORDINATOR_EPOCH, VerificationEntry};
 use crate::error::{DiskError, LogClientError, StorageError};
-use crate::reading::view::LogView;
-use crate::segments::batch_reader::HeaderReader;
 use ottla_base::common::{LeaderEpoch, Offset, ProducerId, TxnEnd};
 use ottla_protocol::batch::{
     self, BatchBuilder, BatchHeader, Compression, compute_crc, parse_txn_marker,
@@ -121,47 +119,6 @@ impl Log {
     pub fn copied_end(&self, opening_epoch: LeaderEpoch) -> Offset {
         let last_closed = LeaderEpoch(opening_epoch.0 - 1);
         self.end_offset_for_epoch(last_closed).map_or(self.end_offset, |(_, end)| end)
-    }
-
-    /// Where the records below `offset` end, or else the log's start. A batch goes as a whole, so a gap
-    /// before the one that has `offset` counts too.
-    ///
-    /// # Errors
-    /// [`DiskError`] if the headers near `offset` cannot be read.
-    pub(crate) fn batches_end_below(&self, offset: Offset) -> Result<Offset, DiskError> {
-        if self.is_never_compacted() {
-            return Ok(offset);
-        }
-        let Some(last) = self.last_batch_below(offset)? else { return Ok(self.start_offset) };
-        if last.next_offset() > offset && last.base_offset > self.local_start_offset() {
-            let end = self.batches_end_below(last.base_offset)?;
-            return Ok(if end < last.base_offset { end } else { offset });
-        }
-        // A log may start inside a batch, and so may that batch's epoch.
-        Ok(last.next_offset().min(offset).max(self.start_offset))
-    }
-
-    /// The last batch that begins below `offset`.
-    fn last_batch_below(&self, offset: Offset) -> Result<Option<BatchHeader>, DiskError> {
-        let view = LogView::new(self);
-        view.read(|| {
-            for segment in (0..=view.segment_index(offset - 1)).rev().map(|it| view.segment(it)) {
-                let position = match segment.sealed {
-                    Some(sealed) => sealed.position_before(offset - 1)?,
-                    None => self.active.position_before(offset - 1),
-                };
-                let mut headers = HeaderReader::new(segment.file, position, segment.size_bytes)?;
-                let mut last = None;
-                while let Some((_, header)) = headers.next()?.filter(|it| it.1.base_offset < offset)
-                {
-                    last = Some(header);
-                }
-                if last.is_some() {
-                    return Ok(last);
-                }
-            }
-            Ok(None)
-        })
     }
 
     fn find_copied_end(&self, opening_epoch: LeaderEpoch) -> CopiedEnd {

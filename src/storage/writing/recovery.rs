@@ -267,13 +267,13 @@ impl LogLoader {
     }
 
     /// From where compaction has left no gap, if that is known. A pass stores both a
-    /// checkpoint and its reliance before it begins, and earlier releases store only the former.
+    /// checkpoint and [`Log::compacted_against`] before it begins, and earlier releases store only the former.
     fn uncleaned_from(&self) -> Option<Offset> {
         if self.written_by_kafka {
             return None;
         }
-        let reliance = self.state_file.state().reliance?;
-        Some(self.recovery_point?.max(reliance.until))
+        let compacted_against = self.state_file.state().compacted_against?;
+        Some(self.recovery_point?.max(compacted_against.until))
     }
 
     /// Takes a segment beyond the recovered end out of the log. After a torn batch it joins that

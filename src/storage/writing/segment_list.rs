@@ -114,10 +114,17 @@ impl Log {
     }
 
     /// Brings the list up to date. `flushed` is what a flush has just synced of a segment that was active.
-    pub(crate) fn update_segment_list(&mut self, flushed: Option<ListedSegment>) {
+    pub(super) fn update_segment_list(&mut self, flushed: Option<ListedSegment>) {
         for change in self.plan_list_changes(flushed) {
             drop(self.change_list(change));
         }
+    }
+
+    /// For a startup. Say that a log has lost the flushed `0..6`, and then takes a new `0..5`. If a power loss
+    /// brought the old entry back, the recovery would take those for flushed, and keep them although they are torn.
+    pub(crate) fn renew_segment_list(&mut self) -> Result<(), DiskError> {
+        self.update_segment_list(None);
+        if self.findings.has_losses { self.sync_dir() } else { Ok(()) }
     }
 
     /// The entries of lost segments and bytes stay for as long as nothing else remembers the loss: until

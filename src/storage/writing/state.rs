@@ -4,11 +4,11 @@
 //! compacted segments, and the append of another log's batches.
 
 use super::log::Log;
-use crate::clean::{LogCopy, Reliance, Sequel};
+use crate::clean::{CompactedAgainst, LogCopy, SourceOffsets};
 use crate::error::{DiskError, IoContext};
 use crate::formats::file_names::PARTITION_METADATA;
 use crate::formats::partition_metadata::LogState;
-use ottla_base::common::{Offset, TopicId};
+use ottla_base::common::{LeaderEpoch, Offset, TopicId};
 use ottla_base::env::OpenMode;
 
 /// The content of a log's `partition.metadata`.
@@ -56,42 +56,44 @@ impl Log {
         self.state_file.is_stored |= self.state_file.topic_id == TopicId::NONE;
     }
 
-    /// What compaction has relied on, here or in the logs that this one has copied gaps from.
+    /// The records because of which earlier ones were removed, here or in the logs whose gaps this one has copied.
     #[inline]
-    pub fn reliance(&self) -> Reliance {
-        match self.state_file.state.reliance {
-            Some(reliance) if self.start_offset < self.end_offset => reliance,
-            _ => Reliance::NONE,
+    pub fn compacted_against(&self) -> CompactedAgainst {
+        match self.state_file.state.compacted_against {
+            Some(compacted_against) if self.start_offset < self.end_offset => compacted_against,
+            _ => CompactedAgainst::NONE,
         }
     }
 
-    pub fn set_reliance(&mut self, reliance: Reliance) {
+    pub fn set_compacted_against(&mut self, compacted_against: CompactedAgainst) {
         self.state_file.change(|state| {
-            // A log that has never relied on anything keeps its short file.
-            if state.reliance.is_some() || reliance != Reliance::NONE {
-                state.reliance = Some(reliance);
+            // A log that was never compacted keeps its short file.
+            if state.compacted_against.is_some() || compacted_against != CompactedAgainst::NONE {
+                state.compacted_against = Some(compacted_against);
             }
         });
     }
 
     /// Names the records below `until`, whose epoch a log that ends earlier does not know.
-    pub(crate) fn reliance_below(&self, until: Offset) -> Reliance {
+    pub(crate) fn records_below(&self, until: Offset) -> CompactedAgainst {
         let epoch = self.epoch_for_offset(until - 1).filter(|_| until <= self.end_offset);
-        Reliance { until, epoch }
+        CompactedAgainst { until, epoch }
     }
 
     /// Gives a log of Kafka or of an earlier format the worst case. Its cleaner has used only records
     /// below `committed_end`.
-    pub(crate) fn assume_missing_reliance(&mut self, committed_end: Offset) {
+    pub(crate) fn assume_compacted_against(&mut self, committed_end: Offset) {
         // Such a log does not know whether it was ever compacted.
         let may_be_compacted = self.config().compacted || self.first_dirty_offset() > 0;
-        // After a downgrade, the cleaner goes on without noting what it relies on.
-        let stored = self.state_file.state.reliance;
+        // After a downgrade, the cleaner goes on without noting what it compacts against.
+        let stored = self.state_file.state.compacted_against;
         // A deletion of records takes the dirty offset along, without any pass.
         let is_known =
             stored.is_some_and(|it| it.until.max(self.start_offset) >= self.first_dirty_offset());
         if !is_known && !self.is_never_compacted() && may_be_compacted {
-            self.set_reliance(Reliance::assumed(committed_end.max(self.first_dirty_offset())));
+            self.set_compacted_against(CompactedAgainst::assumed(
+                committed_end.max(self.first_dirty_offset()),
+            ));
         }
     }
 
@@ -109,25 +111,28 @@ impl Log {
         });
     }
 
-    /// Call this before a gap is made in favour of `reliance`. After an error, none may be made.
-    pub(crate) fn allow_gaps(&mut self, reliance: Reliance) -> Result<(), DiskError> {
-        if reliance.until > self.reliance().until {
-            self.set_reliance(reliance);
+    /// Call this before a gap is made. After an error, none may be made.
+    pub(crate) fn allow_gaps(
+        &mut self,
+        compacted_against: CompactedAgainst,
+    ) -> Result<(), DiskError> {
+        if compacted_against.until > self.compacted_against().until {
+            self.set_compacted_against(compacted_against);
         }
         self.state_file.change(|state| state.is_never_compacted = false);
         self.store_state()
     }
 
     /// Makes the log's records the partition's history, as those of a new leader are. What it lacks of
-    /// the records that were relied on will not come anymore.
+    /// the records that it was compacted against will not come anymore.
     pub fn give_up_missing_records(&mut self) {
-        let (end, relied_on_until) = (self.end_offset, self.reliance().until);
-        self.confine_reliance();
-        if relied_on_until > end {
+        let (end, compacted_until) = (self.end_offset, self.compacted_against().until);
+        self.limit_compacted_against();
+        if compacted_until > end {
             tracing::warn!(
-                dir = %self.location.dir().display(), end, relied_on_until,
+                dir = %self.location.dir().display(), end, compacted_until,
                 "a compacted log leads without records that had displaced earlier ones; keys that \
-                 were written between `end` and `relied_on_until` may have no value or an older one"
+                 were written between `end` and `compacted_until` may have no value or an older one"
             );
             self.note_lost_records();
         }
@@ -162,9 +167,11 @@ impl Log {
         offset > 0 && (offset == self.end_offset || begins_epoch)
     }
 
-    /// Has the log rely on no more than its own records.
-    pub fn confine_reliance(&mut self) {
-        self.set_reliance(self.reliance_below(self.reliance().until.min(self.end_offset)));
+    /// Has the log count as compacted against its own records only.
+    pub fn limit_compacted_against(&mut self) {
+        self.set_compacted_against(
+            self.records_below(self.compacted_against().until.min(self.end_offset)),
+        );
     }
 
     /// The log, as the rules of completeness see it.
@@ -172,26 +179,26 @@ impl Log {
         LogCopy {
             start_offset: if self.is_blank() { self.end_offset } else { self.start_offset },
             end_offset: self.end_offset,
-            relied_on_until: self.reliance().until,
+            compacted_until: self.compacted_against().until,
             purged_below: self.purged_below(),
         }
     }
 
-    /// Whether the log lacks records that compaction has relied on.
+    /// Whether the log lacks records that it was compacted against.
     #[inline]
     pub fn is_incomplete(&self) -> bool {
         // Followers ask before each fetch, and the first condition needs no look at the segments.
-        self.reliance().until > self.end_offset
-            && self.as_copy().completeness(Sequel::NONE).is_lacking()
+        self.compacted_against().until > self.end_offset
+            && self.as_copy().completeness(SourceOffsets::NONE).is_lacking()
     }
 
-    /// What a copy that has relied on `reliance` can get from this log.
-    pub fn as_sequel(&self, reliance: Reliance) -> Sequel {
-        let Reliance { until, epoch } = reliance;
+    /// What a copy can get from this log, if it was compacted against these records.
+    pub fn as_source(&self, compacted_against: CompactedAgainst) -> SourceOffsets {
+        let CompactedAgainst { until, epoch } = compacted_against;
         let epochs = self.epoch_for_offset(until - 1).zip(epoch);
         let has_all = until <= self.end_offset && epochs.is_none_or(|(own, other)| own == other);
         let end_offset = if has_all { until } else { 0 };
-        Sequel { end_offset, purged_below: self.purged_below() }
+        SourceOffsets { end_offset, purged_below: self.purged_below() }
     }
 
     /// Where the last pass of the cleaner ended, or where the log was cut since. It is 0 at first.
@@ -243,24 +250,14 @@ impl Log {
         self.state_file.change(|state| state.copy_id = Some(id));
     }
 
-    /// The time of a mirror's last cut, if the log was durable then and has been the sole replica since.
-    /// What its backup has beyond its end was then cut, and not lost in a crash.
-    pub fn source_cut_ms(&self) -> Option<i64> {
-        self.state_file.state.source_cut_ms
+    /// The log has made all cuts that its mirror has had up to this leader epoch. A record of that epoch
+    /// proves it too, since only a log that has made them can get one.
+    pub fn cut_epoch(&self) -> LeaderEpoch {
+        self.state_file.state.cut_epoch.max(self.last_epoch()).unwrap_or(LeaderEpoch::NONE)
     }
 
-    pub fn set_source_cut_ms(&mut self, time_ms: Option<i64>) {
-        self.state_file.change(|state| state.source_cut_ms = time_ms);
-    }
-
-    /// Call this after the cut. See [`Self::source_cut_ms`].
-    ///
-    /// # Errors
-    /// [`DiskError`] if the log or its state cannot be flushed.
-    pub fn note_source_cut(&mut self, now_ms: i64) -> Result<(), DiskError> {
-        self.flush()?;
-        self.set_source_cut_ms(Some(self.new_cut_time(now_ms) - 1));
-        self.store_state()
+    pub fn set_cut_epoch(&mut self, epoch: Option<LeaderEpoch>) {
+        self.state_file.change(|state| state.cut_epoch = epoch);
     }
 
     pub fn is_state_stored(&self) -> bool {

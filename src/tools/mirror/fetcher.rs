@@ -12,6 +12,7 @@ use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 
 use super::cursor::{Cursor, Divergence, PartitionCopy, Step};
+use super::epochs::{EpochSearch, find_epoch_starts};
 use super::link::{Link, Notices, Offsets, is_transient};
 use super::progress::print_warning;
 use super::reader::{LAST_FETCH_BY_NAME, bytes_of};
@@ -300,8 +301,7 @@ impl Fetcher {
         }
         let is_cut = append.cut_offset >= 0 || append.restart_offset >= 0;
         if is_cut && end_offset == append.end_offset {
-            let reason =
-                "The target has put off a cut. Is its disk full, or its bucket slow or away?";
+            let reason = "The target has put off a cut. Is its disk full, its bucket slow or away, or one of its nodes not upgraded?";
             self.take_step(key, Err(reason.to_owned()));
         } else if cursor.is_empty() && end_offset < copy.wanted.start {
             self.appends.insert(key, cursor.report().with_restart_offset(copy.wanted.start));
@@ -393,6 +393,12 @@ impl Fetcher {
                 }
             }
         }
+        let searches = self.appends.iter_mut().filter_map(|(key, append)| {
+            let cursor = &self.cursors[key];
+            let search = EpochSearch::new(append, cursor.source_epoch)?;
+            Some((cursor.copy.name.clone(), search))
+        });
+        find_epoch_starts(&mut self.source, leader, searches.into_btree_map())?;
         if astray.is_empty() { Ok(()) } else { self.find_positions(&astray) }
     }
 

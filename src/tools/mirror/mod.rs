@@ -21,6 +21,7 @@ mod back;
 mod copier;
 mod cursor;
 mod describe;
+mod epochs;
 mod fetcher;
 mod follow;
 mod group_settings;

@@ -1,13 +1,13 @@
 //! Logs that stay whole on the disk, and what a node without them makes of the bucket.
 
 use super::*;
-use crate::Reliance;
+use crate::CompactedAgainst;
 use crate::cleaner::LogCleaner;
 use ottla_config::BucketUse;
 use ottla_metadata::SHARE_TOPIC;
 use ottla_protocol::batch::records;
 use ottla_protocol::records::metadata::{
-    MetadataRecord, PartitionChangeRecord, PartitionMirror, RegisterBrokerRecord, RestorePoint,
+    MetadataRecord, PartitionChangeRecord, RegisterBrokerRecord, RestorePoint,
 };
 
 pub(super) fn setup(policy: &str) -> TieredSetup {
@@ -385,7 +385,7 @@ async fn uploads_go_on_during_a_pass_although_a_small_chunk_has_a_purged_tombsto
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_upload_is_tried_that_would_lack_a_marker_which_the_cleaner_has_relied_on() {
+async fn no_upload_is_tried_that_would_lack_a_marker_that_the_log_was_compacted_against() {
     let mut it = setup("compact").start().await;
     it.settle().await;
     it.set_down(true);
@@ -403,7 +403,9 @@ async fn no_upload_is_tried_that_would_lack_a_marker_which_the_cleaner_has_relie
     };
     it.node.apply([assign(&[1, 2]).into()]);
     it.abort_txn(2).await;
-    it.node.partition(0).with_log_mut(|log| log.set_reliance(Reliance::assumed(4)));
+    it.node
+        .partition(0)
+        .with_log_mut(|log| log.set_compacted_against(CompactedAgainst::assumed(4)));
     it.set_down(false);
     it.settle().await;
     let puts_before = it.store.counts().puts;
@@ -415,13 +417,12 @@ async fn no_upload_is_tried_that_would_lack_a_marker_which_the_cleaner_has_relie
 }
 
 /// The bucket has "abcde" of epoch 0. The log has "abcvwxyz", whose last five are of epoch 1.
-async fn with_diverged_backup(mirror: Option<PartitionMirror>) -> TieredNode {
+async fn with_diverged_backup() -> TieredNode {
     let mut it = setup("delete").start().await;
     it.write("abcde").await;
     let mut record = partition_record(1, 0, 1, &[1]);
     if let MetadataRecord::Partition(it) = &mut record {
         it.leader_epoch = 1;
-        it.mirror.extend(mirror);
     }
     it.setup.records.extend([record, config_record("t", "remote.log.copy.disable", Some("true"))]);
     let mut it = it.restart(lose_segment(3)).await;
@@ -433,43 +434,10 @@ async fn with_diverged_backup(mirror: Option<PartitionMirror>) -> TieredNode {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_backup_that_a_log_has_outlived_stays_but_does_not_win() {
-    let it = with_diverged_backup(None).await.restart(|_| {}).await;
+async fn a_backup_that_a_newer_log_disagrees_with_stays_but_does_not_win() {
+    let it = with_diverged_backup().await.restart(|_| {}).await;
     it.node.partition(0).await_bucket();
     assert_eq!([it.read(0).await, it.read_bucket().await], ["abcvwxyz", "abcde"]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_backup_of_a_mirror_that_was_cut_begins_anew() {
-    let it = with_diverged_backup(Some(PartitionMirror { opening_epoch: 1, ..Default::default() }))
-        .await;
-    assert_eq!(it.in_bucket().await, 0..8);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_backup_from_before_a_mirrors_cut_wins_no_unclean_election() {
-    let role = |leader_epoch, mirror: Option<PartitionMirror>| {
-        let mut record = partition_record(1, 0, 1, &[1]);
-        if let MetadataRecord::Partition(it) = &mut record {
-            it.leader_epoch = leader_epoch;
-            it.mirror.extend(mirror);
-        }
-        record
-    };
-    let (mut earlier, mut later) = (setup("delete"), setup("delete"));
-    earlier.records.push(role(5, None));
-    let earlier = earlier.start().await;
-    earlier.write("abcde").await;
-    later.records.push(config_record("t", "remote.log.copy.disable", Some("true")));
-    let mut it = later.start_on(earlier.store.clone());
-    it.write("xyz").await;
-    it.setup
-        .records
-        .push(role(9, Some(PartitionMirror { opening_epoch: 9, ..Default::default() })));
-    let mut it = it.restart(|_| {}).await;
-    it.configure("remote.log.copy.disable", "false");
-    it.node.partition(0).await_bucket();
-    assert_eq!(it.read(0).await, "xyz");
 }
 
 #[tokio::test(start_paused = true)]
@@ -553,7 +521,7 @@ async fn a_sole_replica_repairs_a_corrupt_or_missing_segment_from_its_backup() {
 
 #[tokio::test(start_paused = true)]
 async fn the_chunks_that_a_tiered_log_has_outlived_do_not_win_either() {
-    let mut it = with_diverged_backup(None).await;
+    let mut it = with_diverged_backup().await;
     it.configure("remote.storage.enable", "true");
     it.node.partition(0).await_bucket();
     assert_eq!(it.read(0).await, "abcvwxyz");

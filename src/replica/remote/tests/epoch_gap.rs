@@ -2,7 +2,7 @@
 
 use super::backup::setup;
 use super::*;
-use crate::{FollowerStep, LeaderRecords, Reliance, SourceGaps};
+use crate::{CompactedAgainst, FollowerStep, LeaderRecords, SourceGaps};
 use ottla_base::common::{EpochStarts, LeaderEpoch};
 use ottla_protocol::records::metadata::MetadataRecord;
 
@@ -29,6 +29,17 @@ fn follow_told(
     high_watermark: Offset,
     told: &EpochStarts,
 ) {
+    let compacted_against = CompactedAgainst { until: 6, epoch: Some(LeaderEpoch(1)) };
+    let gaps = SourceGaps { compacted_against, epoch_starts: told.clone() };
+    follow_with_gaps(it, records, high_watermark, &gaps);
+}
+
+pub(super) fn follow_with_gaps(
+    it: &mut TieredNode,
+    records: &[Record],
+    high_watermark: Offset,
+    gaps: &SourceGaps,
+) {
     it.node.apply([partition_change(1, 0, 2, Some(&[1, 2]))]);
     let (partition, follower) = (it.node.partition(0), &it.node.replicas.follower);
     for &(offset, epoch, key) in records {
@@ -37,8 +48,7 @@ fn follow_told(
         };
         let mut batch = BatchBuilder::new(offset).leader_epoch(LeaderEpoch(epoch));
         batch.push(NOW_MS, Some(&[key]), Some(&[0; 1000]), &[]);
-        let reliance = Reliance { until: 6, epoch: Some(LeaderEpoch(1)) };
-        let gaps = SourceGaps { reliance, epoch_starts: told.clone() };
+        let gaps = gaps.clone();
         let records =
             LeaderRecords { batches: &batch.build(), high_watermark, start_offset: 0, gaps };
         assert!(follower.append(&partition, &mut { position }, &records));

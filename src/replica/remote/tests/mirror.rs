@@ -2,13 +2,15 @@
 
 use super::backup::setup;
 use super::*;
-use crate::{FollowerStep, MirrorAppendParams, PendingTruncation, Truncation};
-use ottla_base::common::LeaderEpoch;
+use crate::{FetchPosition, FollowerStep, MirrorAppendParams, Partition};
+use crate::{PendingTruncation, Truncation};
+use ottla_base::common::{EpochStarts, LeaderEpoch};
 use ottla_base::env::FileOp;
 use ottla_config::BucketUse;
 use ottla_protocol::records::metadata::{
-    MetadataRecord, PartitionMirror, RegisterBrokerRecord, RestorePoint,
+    MetadataRecord, MirrorCut, PartitionMirror, PartitionRecord, RegisterBrokerRecord, RestorePoint,
 };
+use std::sync::Arc;
 
 fn closed_role(leader_epoch: i32, restore_point: Option<RestorePoint>) -> MetadataRecord {
     let mut record = partition_record(1, 0, 1, &[1]);
@@ -46,15 +48,50 @@ fn marker(producer_id: i64, commit: bool) -> impl Fn(Offset) -> BatchBuilder {
     move |offset| BatchBuilder::marker(offset, &end, NOW_MS)
 }
 
+pub(super) fn append_params(
+    partition: Arc<Partition>,
+    position: FetchPosition,
+    batches: Bytes,
+    source_end: Option<Offset>,
+) -> MirrorAppendParams {
+    let epoch_starts = EpochStarts::UNKNOWN;
+    MirrorAppendParams { partition, position, batches, epoch_starts, source_start: 0, source_end }
+}
+
+fn add_cut(record: &mut PartitionRecord, offset: Offset) {
+    let cuts = &mut record.mirror[0].cuts;
+    cuts.retain(|it| it.offset < offset);
+    cuts.push(MirrorCut { leader_epoch: record.leader_epoch, offset });
+}
+
+fn open(record: &mut PartitionRecord) {
+    record.mirror[0].opening_epoch = record.leader_epoch;
+}
+
 impl TieredNode {
+    /// Begins a leader epoch with this `change`, of which the node hears at its next start.
+    fn commit_unheard(&mut self, change: impl FnOnce(&mut PartitionRecord)) -> MetadataRecord {
+        let Some(MetadataRecord::Partition(last)) = self.setup.records.last() else { panic!() };
+        let mut record = last.clone();
+        record.leader_epoch += 1;
+        record.partition_epoch += 1;
+        change(&mut record);
+        self.setup.records.push(MetadataRecord::Partition(record.clone()));
+        MetadataRecord::Partition(record)
+    }
+
+    fn commit(&mut self, change: impl FnOnce(&mut PartitionRecord)) {
+        let record = self.commit_unheard(change);
+        self.node.apply([record]);
+    }
+
     /// Appends a batch of epoch 1 from a source that ends at `source_end`.
     async fn copy_batch(&self, batch: impl Fn(Offset) -> BatchBuilder, source_end: Offset) {
         let partition = self.node.partition(0);
         let (position, source_end) = (partition.copy_position().unwrap().end, Some(source_end));
         let batches = batch(position.end_offset).leader_epoch(LeaderEpoch(1)).build();
         partition.record_mirror_report(source_end, None, self.node.env.clock.now());
-        let params =
-            MirrorAppendParams { partition, position, batches, source_start: 0, source_end };
+        let params = append_params(partition, position, batches, source_end);
         let results = self.node.replicas.writer.append_mirrored(&[params], Duration::ZERO).await;
         assert!(results[0].result.is_ok());
     }
@@ -67,11 +104,12 @@ impl TieredNode {
     }
 
     /// Returns where the log ends afterwards.
-    async fn cut_at(&self, offset: Offset) -> Offset {
+    async fn cut_at(&mut self, offset: Offset) -> Offset {
         let (partition, truncation) = (self.node.partition(0), Truncation::DivergedAt(offset));
         let position = partition.copy_position().unwrap().end;
         let cut = PendingTruncation { partition, position, truncation };
-        self.node.replicas.cut_mirrors(vec![cut]).await;
+        let requested = self.node.replicas.follower.plan_mirror_cuts(vec![cut]).await;
+        self.commit(|it| add_cut(it, requested[0].offset));
         self.settle().await[2]
     }
 
@@ -91,41 +129,6 @@ async fn a_closed_mirror_is_uploaded_and_evicted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_follower_that_is_cut_among_its_evicted_records_does_not_lead_without_them() {
-    let mut it = closed(TieredSetup::default().start().await).await;
-    it.copy("abcdefghijk", 11).await;
-    let role = |leader, leader_epoch| {
-        let mut record = partition_record(1, 0, leader, &[1, 2]);
-        if let MetadataRecord::Partition(it) = &mut record {
-            (it.leader_epoch, it.partition_epoch) = (leader_epoch, leader_epoch);
-            it.mirror.push(PartitionMirror::default());
-        }
-        record
-    };
-    it.node.apply([role(2, 3)]);
-    let (partition, follower) = (it.node.partition(0), it.node.replicas.follower.clone());
-    let FollowerStep::Fetch { position, .. } = follower.next_step(&partition) else { panic!() };
-    let truncation = Truncation::DivergedAt(5);
-    assert!(follower.truncate(vec![PendingTruncation { partition, position, truncation }]).await);
-    it.node.apply([role(1, 4)]);
-    let replica = it.node.partition(0).snapshot().unwrap();
-    assert_eq!((replica.end_offset, replica.is_leader), (0, false));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_leader_that_is_cut_among_its_evicted_records_needs_no_second_visit_to_the_store() {
-    let it = closed(TieredSetup::default().start().await).await;
-    it.copy("abcdefghijk", 11).await;
-    let (partition, truncation) = (it.node.partition(0), Truncation::DivergedAt(5));
-    let position = partition.copy_position().unwrap().end;
-    it.node.replicas.cut_mirrors(vec![PendingTruncation { partition, position, truncation }]).await;
-    it.set_down(true);
-    let it = it.restart_after_kill(|_| {});
-    assert!(it.node.partition(0).snapshot().unwrap().is_leader);
-    assert_eq!(it.settle().await, [0, 5, 5]);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_leader_whose_disk_fails_inside_a_cut_serves_nothing_of_what_is_left() {
     for calls_to_skip in 0..3 {
         let it = closed(TieredSetup::default().start().await).await;
@@ -139,65 +142,6 @@ async fn a_leader_whose_disk_fails_inside_a_cut_serves_nothing_of_what_is_left()
         assert!(partition.truncate(position, &truncation, NOW_MS).is_err());
         assert!(partition.copy_position().is_err());
     }
-}
-
-/// Cuts only the bucket, as an earlier leader has done of whom this replica has heard nothing.
-async fn miss_cut(it: &TieredNode, offset: Offset) {
-    let partition = it.node.partition(0);
-    let (position, truncation) =
-        (partition.copy_position().unwrap().end, Truncation::DivergedAt(offset));
-    it.setup.sim.set_full(true);
-    it.node.replicas.cut_mirrors(vec![PendingTruncation { partition, position, truncation }]).await;
-    it.setup.sim.set_full(false);
-    assert_eq!(it.in_bucket().await.end, offset);
-}
-
-fn opened_role(leader_epoch: i32) -> MetadataRecord {
-    let mut record = closed_role(leader_epoch, None);
-    if let MetadataRecord::Partition(it) = &mut record {
-        it.partition_epoch = leader_epoch;
-        it.mirror[0].opening_epoch = leader_epoch;
-    }
-    record
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_topic_that_is_opened_between_the_cuts_of_its_bucket_and_its_log_keeps_its_records() {
-    let keys = "abcdefghijklmnopqrst";
-    for offsets in [&[0][..], &[1], &[10], &[16], &[12, 3]] {
-        let it = TieredSetup::default().start().await;
-        it.write(keys).await;
-        let mut it = closed(it).await;
-        it.settle().await;
-        for offset in offsets {
-            miss_cut(&it, *offset).await;
-        }
-        it.node.apply([opened_role(3)]);
-        it.write("vwxyz").await;
-        it.sleep(60).await;
-        let expected = format!("{keys}vwxyz");
-        assert_eq!([it.read(0).await, it.read_bucket().await], [&*expected; 2]);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_records_that_the_bucket_takes_back_keep_their_aborts() {
-    let it = TieredSetup::default().start().await;
-    it.begin_txn(7).await;
-    it.fill(3).await;
-    it.begin_txn(8).await;
-    it.abort_txn(8).await;
-    it.abort_txn(7).await;
-    it.fill(9).await;
-    it.settle().await;
-    let mut it = closed(it).await;
-    miss_cut(&it, 2).await;
-    it.node.apply([opened_role(3)]);
-    assert!(it.settle().await[1] > 7);
-    assert_eq!(it.aborted_producers_at(0).await, [7]);
-    let mut aborted = it.aborted_producers_at(4).await;
-    aborted.sort();
-    assert_eq!(aborted, [7, 8]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -219,30 +163,13 @@ async fn a_tiered_log_is_cut_at_any_offset_and_the_bucket_keeps_the_rest_aside()
     for offset in [0, 1, 3, 10, 12, 17, 18, 19] {
         let it = TieredSetup::default().start().await;
         it.write(keys).await;
-        let it = closed(it).await;
+        let mut it = closed(it).await;
         assert_eq!(it.cut_at(offset).await, offset);
         assert_eq!(it.offsets_set_aside(), Vec::from_iter(offset..20));
         it.copy("vwxyz", offset + 5).await;
         let expected = format!("{}vwxyz", &keys[..offset as usize]);
         assert_eq!([it.read(0).await, it.read_bucket().await], [&*expected; 2]);
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_tiered_log_is_not_cut_while_its_store_is_away() {
-    let it = closed(TieredNode::with_history().await).await;
-    it.set_down(true);
-    assert_eq!(it.cut_at(19).await, 20);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_log_that_was_emptied_for_a_cut_goes_on_where_the_bucket_ends() {
-    let it = closed(TieredNode::with_history().await).await;
-    let (partition, truncation) = (it.node.partition(0), Truncation::DivergedAt(0));
-    let position = partition.copy_position().unwrap().end;
-    let cut = PendingTruncation { partition, position, truncation };
-    assert!(it.node.replicas.follower.truncate(vec![cut]).await);
-    assert_eq!(it.restart_after_kill(|_| {}).settle().await, [0, 20, 20]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -253,7 +180,7 @@ async fn a_transaction_whose_evicted_commit_is_cut_ends_as_its_source_says() {
     it.commit_txn(7).await;
     it.fill(9).await;
     it.settle().await;
-    let it = closed(it).await;
+    let mut it = closed(it).await;
     assert_eq!(it.cut_at(8).await, 8);
     it.copy_batch(marker(7, false), 18).await;
     it.copy("abcdefghi", 18).await;
@@ -269,7 +196,7 @@ async fn a_transaction_whose_abort_is_cut_can_commit() {
     it.abort_txn(7).await;
     it.fill(9).await;
     it.settle().await;
-    let it = closed(it).await;
+    let mut it = closed(it).await;
     assert_eq!(it.cut_at(8).await, 8);
     it.copy_batch(marker(7, true), 18).await;
     assert_eq!(it.aborted_producers_at(0).await, [0; 0]);
@@ -278,21 +205,8 @@ async fn a_transaction_whose_abort_is_cut_can_commit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_backup_of_a_cut_mirror_stays_until_the_copy_has_caught_up() {
-    let it = setup("delete").start().await;
-    it.write("abcde").await;
-    let it = closed(it).await;
-    assert_eq!(it.cut_at(1).await, 1);
-    it.copy("x", 3).await;
-    assert_eq!(it.read_bucket().await, "abcde");
-    it.copy("y", 3).await;
-    it.sleep(60).await;
-    assert_eq!(it.read_bucket().await, "axy");
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_gap_does_not_hide_the_cut_from_the_backup() {
-    let it = closed(setup("delete").start().await).await;
+    let mut it = closed(setup("delete").start().await).await;
     it.copy("abcde", 5).await;
     it.sleep(60).await;
     it.set_down(true);
@@ -319,16 +233,6 @@ async fn a_restored_mirror_has_its_records_and_leaves_its_transactions_to_the_so
     assert_eq!(it.read(0).await, "abt\0");
 }
 
-/// A role of the topic that was opened in epoch 3.
-fn role_after_opening(epoch: i32, replicas: &[i32]) -> MetadataRecord {
-    let mut record = opened_role(3);
-    if let MetadataRecord::Partition(it) = &mut record {
-        (it.leader_epoch, it.partition_epoch) = (epoch, epoch);
-        (it.replicas, it.isr) = (replicas.to_vec(), replicas.to_vec());
-    }
-    record
-}
-
 /// A sole replica among two brokers, with `abcde` in its backup.
 async fn backed_up_mirror() -> TieredNode {
     let mut setup = setup("delete");
@@ -341,47 +245,76 @@ async fn backed_up_mirror() -> TieredNode {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_crash_after_the_opening_brings_no_cut_records_back_from_the_backup() {
-    for is_paused in ["false", "true"] {
+async fn a_backup_is_cut_with_its_log_and_keeps_the_rest_aside() {
+    let mut it = backed_up_mirror().await;
+    assert_eq!(it.cut_at(1).await, 1);
+    assert_eq!((it.read_bucket().await, it.offsets_set_aside()), ("a".into(), vec![1, 2, 3, 4]));
+    it.copy("xy", 3).await;
+    assert_eq!(it.read_bucket().await, "axy");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_that_has_missed_a_cut_brings_nothing_back_in_an_unclean_election() {
+    for is_opened in [false, true] {
         let mut it = backed_up_mirror().await;
         it.set_down(true);
-        it.configure("remote.log.copy.disable", is_paused);
         assert_eq!(it.cut_at(3).await, 3);
-        it.node.apply([opened_role(3)]);
-        it.setup.records.push(opened_role(3));
+        if is_opened {
+            it.commit(open);
+        }
+        it.commit_unheard(|it| it.leader_recovery_state = 1);
         let it = it.restart_after_kill(|_| {});
         it.set_down(false);
-        it.settle().await;
+        it.sleep(60).await;
         assert_eq!([it.read(0).await, it.read_bucket().await], ["abc", "abc"]);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_mirror_that_was_cut_and_has_had_company_since_reads_its_bucket_after_a_crash() {
-    let cut_and_opened = async |replicas: &[i32]| {
+async fn a_replica_that_was_away_makes_the_cuts_that_it_has_missed_before_it_leads() {
+    for (offsets, kept) in [(&[3][..], "abc"), (&[1, 4], "a"), (&[4, 2], "ab"), (&[7], "abcde")] {
         let mut it = backed_up_mirror().await;
-        assert_eq!(it.cut_at(3).await, 3);
-        it.node.apply([role_after_opening(3, replicas)]);
+        for offset in offsets {
+            it.commit_unheard(|it| add_cut(it, *offset));
+        }
+        it.commit_unheard(open);
+        let it = it.restart_after_kill(|_| {});
         it.settle().await;
-        it
-    };
-    // This one stands for the next leader, which has the same records and uploads them.
-    let successor = cut_and_opened(&[1]).await;
-    successor.write("xy").await;
-    let mut it = cut_and_opened(&[1, 2]).await;
-    for key in *b"xy" {
-        let params = it.node.produce_params(1, vec![(0, key_batch(key)(0).build())]);
-        assert!(it.node.replicas.writer.produce(params).await.wait().await[0].result.is_ok());
+        assert_eq!([it.read(0).await, it.read_bucket().await], [kept; 2]);
     }
-    it.setup.records.push(role_after_opening(5, &[1]));
-    it.store = successor.store.clone();
-    drop(successor);
-    // A power loss takes the two unflushed batches, and leaves no torn one.
-    let lost_bytes = 2 * key_batch(b'x')(0).build().len();
-    let it = it.restart_after_kill(|files| {
-        let names = files.list("/data/t-0".as_ref()).unwrap().into_iter().map(|it| it.name);
-        let last = names.filter(|it| it.ends_with(".log")).max().unwrap();
-        edit(files, &format!("/data/t-0/{last}"), |log| log.truncate(log.len() - lost_bytes));
-    });
-    assert_eq!(it.read(0).await, "abcxy");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cut_is_made_only_once() {
+    let mut it = backed_up_mirror().await;
+    assert_eq!(it.cut_at(2).await, 2);
+    it.copy("xyz", 5).await;
+    let it = it.restart_after_kill(|_| {});
+    it.settle().await;
+    assert_eq!([it.read(0).await, it.read_bucket().await], ["abxyz"; 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cut_among_evicted_records_waits_for_the_store_and_serves_nothing_meanwhile() {
+    let mut it = closed(TieredNode::with_history().await).await;
+    it.set_down(true);
+    assert_eq!(it.cut_at(5).await, 20);
+    assert!(!it.node.partition(0).is_leading());
+    it.set_down(false);
+    it.sleep(60).await;
+    assert_eq!((it.settle().await, it.in_bucket().await), ([0, 5, 5], 0..5));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_is_cut_among_its_evicted_records_waits_for_the_bucket_to_be_cut() {
+    let mut it = closed(TieredNode::with_history().await).await;
+    it.commit(|it| (it.leader, it.replicas, it.isr) = (2, vec![1, 2], vec![1, 2]));
+    it.commit(|it| add_cut(it, 5));
+    it.sleep(60).await;
+    let step = it.node.replicas.follower.next_step(&it.node.partition(0));
+    assert!(matches!(step, FollowerStep::Idle));
+    it.commit(|it| (it.leader, it.isr) = (1, vec![1]));
+    it.sleep(60).await;
+    assert_eq!((it.settle().await, it.in_bucket().await), ([0, 5, 5], 0..5));
+    assert!(it.node.partition(0).is_leading());
 }

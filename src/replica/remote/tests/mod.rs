@@ -1,6 +1,7 @@
 //! Tests of one broker's tiered replicas, on a simulated store and paused time.
 
 mod backup;
+mod compare;
 mod damage;
 mod epoch_gap;
 mod mirror;
@@ -84,7 +85,7 @@ impl TieredNode {
         let job = Job { storage, log: &log, urgency: Urgency::Routine };
         let stable_offset = storage.with_log(&log, |_, offset| Ok(offset)).await.unwrap();
         let generation = storage.ownership.check().await.unwrap();
-        let mut change = job.begin_change(generation, log.term.leader_epoch).await.unwrap();
+        let mut change = job.begin_change(generation).await.unwrap();
         job.flush_for_upload(&change, stable_offset).await.unwrap();
         while change.manifest().end_offset < stable_offset {
             job.upload_chunk(&mut change, stable_offset).await.unwrap();

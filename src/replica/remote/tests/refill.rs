@@ -1,11 +1,9 @@
 //! A repair from the backup leaves no less to read than there was, and no more than was not deleted.
 
 use super::backup::{lose_segment, setup};
-use super::mirror::closed;
+use super::mirror::{append_params, closed};
 use super::*;
-use crate::{
-    FollowerStep, LeaderRecords, MirrorAppendParams, PendingTruncation, Reliance, Truncation,
-};
+use crate::{CompactedAgainst, FollowerStep, LeaderRecords, PendingTruncation, Truncation};
 use ottla_base::common::LeaderEpoch;
 use ottla_metadata::LOST_DIRECTORY_ID;
 use ottla_protocol::records::metadata::{MetadataRecord, PartitionChangeRecord, RestorePoint};
@@ -91,12 +89,12 @@ async fn elected_while_copying(purged_below: Offset) -> TieredNode {
         let FollowerStep::Fetch { position, .. } = follower.next_step(&partition) else { panic!() };
         let mut batch = BatchBuilder::new(offset).leader_epoch(LeaderEpoch(0));
         batch.push(NOW_MS, Some(&[key]), Some(&[0; 1000]), &[]);
-        let reliance = Reliance { until: 9, epoch: Some(LeaderEpoch(0)) };
+        let compacted_against = CompactedAgainst { until: 9, epoch: Some(LeaderEpoch(0)) };
         let records = LeaderRecords {
             batches: &batch.build(),
             high_watermark: 9,
             start_offset: 0,
-            gaps: reliance.into(),
+            gaps: compacted_against.into(),
         };
         assert!(follower.append(&partition, &mut { position }, &records));
     }
@@ -425,7 +423,7 @@ async fn a_sole_mirror_with_a_removed_segment_is_copied_again_when_its_source_ha
     let mut batch = BatchBuilder::new(12).leader_epoch(LeaderEpoch(0));
     batch.push(NOW_MS, Some(b"z"), None, &[]);
     let (batches, source_end) = (batch.build(), Some(20));
-    let params = MirrorAppendParams { partition, position, batches, source_start: 0, source_end };
+    let params = append_params(partition, position, batches, source_end);
     it.node.replicas.writer.append_mirrored(&[params], Duration::ZERO).await;
     assert!(!it.node.partition(0).is_leading());
     it.node.run_housekeeping_every(Duration::from_secs(1));

@@ -9,7 +9,7 @@ mod subject;
 use self::model::Promise;
 use self::subject::{Outcome, Subject, epoch_at, sweep, sweep_after, sweep_startup};
 use super::history::EMPTY_BUCKET;
-use crate::Reliance;
+use crate::CompactedAgainst;
 use crate::clean::tests::{limits, plain_batch, run_pass_with};
 use crate::testing::{NOW, abort_marker_offsets, marker, producer_batch, row};
 use crate::{CleanError, CutCause, DiskError};
@@ -78,7 +78,7 @@ fn a_copy_from_a_compacted_leader() {
         it.log.append_replicated(
             &bytes.into(),
             epoch_at(12),
-            &Reliance::assumed(13).into(),
+            &CompactedAgainst::assumed(13).into(),
             NOW,
         )?;
         it.model.promise(12.., Promise::Unflushed);
@@ -93,7 +93,12 @@ fn copy_from_another_cluster(it: &mut Subject) -> Outcome {
         bytes.extend([&header, &batch.bytes[header.len()..]].concat());
         it.model.add(offset, &batch);
     }
-    it.log.append_mirrored(&bytes.into(), epoch_at(16), &Reliance::assumed(13).into(), NOW)?;
+    it.log.append_mirrored(
+        &bytes.into(),
+        epoch_at(16),
+        &CompactedAgainst::assumed(13).into(),
+        NOW,
+    )?;
     it.model.promise(8.., Promise::Unflushed);
     it.flush()
 }

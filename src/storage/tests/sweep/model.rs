@@ -65,7 +65,10 @@ impl Model {
         }
         // Only the record at 3 displaces the one at 0.
         let has_displaced = log.local_start_offset() == 0 && headers.keys().next() > Some(&0);
-        assert!(!has_displaced || log.reliance().until > 3, "a gap has outlasted its reliance");
+        assert!(
+            !has_displaced || log.compacted_against().until > 3,
+            "a gap has outlasted its compacted_against"
+        );
         let set_aside = offsets_set_aside(disk, &disk.path);
         for (offset, (_, promise)) in self.0.iter().filter(|it| !headers.contains_key(it.0)) {
             match promise {

@@ -8,6 +8,7 @@ use super::super::pick;
 use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TxnEnd};
 use ottla_base::env::Env;
 use ottla_protocol::batch::{BatchBuilder, BatchHeader, BatchProducer};
+use ottla_protocol::messages::fetch::EpochStart;
 use ottla_protocol::messages::ottla_mirror::MirrorResult;
 
 /// The target has given these out too. At the source, odd ids are transactional.
@@ -53,6 +54,21 @@ impl Source {
             false => (self.epoch, self.end()),
         };
         (epoch < copy.last_epoch || end < copy.end_offset).then_some((epoch, end))
+    }
+
+    /// What its answers to OffsetForLeaderEpoch add up to.
+    pub fn epoch_starts(&self) -> Vec<EpochStart> {
+        let ends =
+            self.epoch_ends.iter().map(|it| (*it.0, *it.1)).chain([(self.epoch, self.end())]);
+        let mut start_offset = 0;
+        let mut starts = Vec::new();
+        for (epoch, end_offset) in ends {
+            if start_offset < end_offset {
+                starts.push(EpochStart { epoch, start_offset });
+            }
+            start_offset = end_offset;
+        }
+        starts
     }
 
     /// Only with `has_cuts` does the log lose what the copy has, or has yet to get.

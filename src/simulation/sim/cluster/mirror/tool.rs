@@ -95,6 +95,10 @@ pub async fn follow(client: ClusterClient, source: Arc<Mutex<Source>>) {
         let mut request = MirrorAppend::default();
         while let Some(copy) = append(&client, leader.0, request).await {
             request = next_append(&mut lock(&source), &copy, 1 + client.below(8));
+            // The source may fail to answer.
+            if client.below(8) > 0 {
+                request.epoch_starts = lock(&source).epoch_starts();
+            }
             let epoch = lock(&source).epoch;
             if needs_higher_epoch(registration(&client).leader_epoch.0, epoch) {
                 change_topic(&client, MirrorOperation::Declare, epoch).await;

@@ -1,7 +1,7 @@
 //! Batches as the checks see them. They come from the files, past the log engine and the disk's faults.
 
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
@@ -121,12 +121,17 @@ pub fn has_bad_bytes(disk: &SimFiles, log: &Log) -> bool {
 
 /// Like [`read_log`], for the log in a directory such as `t-0`, which need not be open.
 pub fn read_files(disk: &SimFiles, name: &str, offsets: Range<Offset>) -> Vec<Batch> {
-    let log_dirs = disk.peek_dir(Path::new("/"));
-    let paths = log_dirs.iter().flat_map(|dir| disk.peek_dir(&dir.join(name)));
-    let segments = paths.filter(|path| segment_base(path).is_some() && !offsets.is_empty());
+    let segments = segment_paths(disk, name).into_iter().filter(|_| !offsets.is_empty());
     let contents = segments.filter_map(|path| disk.peek(&path, Bytes::copy_from_slice));
     let batches = contents.flat_map(|bytes| Batch::split(&bytes));
     batches.filter(|it| offsets.contains(&it.header.base_offset)).collect()
+}
+
+/// The segments in a directory such as `t-0`, in order.
+pub fn segment_paths(disk: &SimFiles, name: &str) -> Vec<PathBuf> {
+    let log_dirs = disk.peek_dir(Path::new("/"));
+    let paths = log_dirs.iter().flat_map(|dir| disk.peek_dir(&dir.join(name)));
+    paths.filter(|path| segment_base(path).is_some()).collect()
 }
 
 /// The base offset of the segment at `path`, if that is one.

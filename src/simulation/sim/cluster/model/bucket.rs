@@ -8,7 +8,6 @@ use std::task::{Context, Poll, Waker};
 
 use super::PartitionKey;
 use super::batch::Batch;
-use super::excuses::Cause;
 use super::history::Outcome;
 use super::partition::PartitionModel;
 use ottla_base::common::{LeaderEpoch, Offset, TopicId};
@@ -19,8 +18,6 @@ use ottla_remote::{Bucket, Entry, Manifest, SimStore};
 #[derive(Clone, Default)]
 pub struct BucketCopy {
     pub manifest: Manifest,
-    /// A mirror was cut below its end, so the next upload begins anew.
-    pub(super) is_outdated: bool,
     chunks: Vec<(Entry, Arc<[Batch]>)>,
 }
 
@@ -69,7 +66,7 @@ impl BucketCopy {
             ));
             offset = entry.end_offset;
         }
-        Self { manifest, chunks, is_outdated: false }
+        Self { manifest, chunks }
     }
 
     /// The first chunk may be of another leader's segment, and begin far below the start.
@@ -87,8 +84,10 @@ impl PartitionModel {
     /// The end of what the bucket gives back after a loss.
     pub fn backed_up_end(&self) -> Offset {
         match &self.bucket {
-            Some(bucket) if self.is_in_bucket() && !bucket.is_outdated => {
-                bucket.manifest.end_offset
+            Some(BucketCopy { manifest, .. }) if self.is_in_bucket() => {
+                let cut = self.registration.cut_after(LeaderEpoch(manifest.stamp.leader_epoch));
+                let kept_end = cut.map_or(Offset::MAX, |it| it.offset);
+                manifest.end_offset.min(kept_end)
             }
             _ => 0,
         }
@@ -110,40 +109,6 @@ impl PartitionModel {
         open.map_or(end, |it| it.batch.header.base_offset)
     }
 
-    /// Where the bucket ended before a mirror's cuts, if nothing has been uploaded since.
-    pub(super) fn uncut_bucket_end(&self) -> Offset {
-        let ends = self.bucket_states.iter().rev().filter(|it| !it.manifest.is_empty());
-        let mut uncut_end = 0;
-        for end in ends.map(|it| it.manifest.end_offset) {
-            if end < uncut_end {
-                break;
-            }
-            uncut_end = end;
-        }
-        uncut_end
-    }
-
-    /// An elected replica cannot tell a mirror's cut from a loss, so it continues its log with the old
-    /// backup, unless it has other records in their place.
-    fn wins_election(&self, copy: &BucketCopy) -> bool {
-        let Some(elected) = self.leader().and_then(|it| self.replicas.get(&it)) else {
-            return false;
-        };
-        let stamp_epoch = LeaderEpoch(copy.manifest.stamp.leader_epoch);
-        let has_stamped =
-            elected.snapshot().is_some_and(|it| !it.is_leader && it.leader_epoch == stamp_epoch);
-        let is_replaced = |it: &Batch| {
-            it.offsets().end > self.start_max
-                && it.offsets().start.max(self.start_max) < elected.held_end
-                && !self.history.contains(it, self.is_compacted())
-        };
-        // The sole replica of an open topic needs no election, unless a fault has touched its disk.
-        let may_be_short = self.registration.is_closed()
-            || self.registration.replicas.len() > 1
-            || elected.damage.is_some();
-        has_stamped && may_be_short && !copy.batches().any(is_replaced)
-    }
-
     /// While tiering is off, a new leader serves without having stamped the manifest.
     fn may_lead_without_bucket(&self) -> bool {
         let elected = self.leader().and_then(|it| self.replicas.get(&it)?.snapshot());
@@ -163,46 +128,33 @@ impl PartitionModel {
             self.excuse_start(start_offset);
         }
         self.bucket_states.push(copy.clone());
-        let is_outdated = self.bucket.as_ref().is_some_and(|it| it.is_outdated);
-        let is_cut = is_outdated && !self.wins_election(&copy);
-        if is_cut && end_offset == before.end_offset {
-            return;
-        }
-        // A tiered mirror has the bucket cut before its log. A deposed leader may follow a cut of the source
-        // before its successor does.
-        let is_deposed = stamp.leader_epoch < self.registration.leader_epoch.0;
-        let cut = self.permitted_loss().filter(|it| it.cause == Cause::SourceCut);
-        let cut_end =
-            cut.filter(|_| before.is_tiered() || is_deposed).map_or(Offset::MAX, |it| it.from);
+        // The bucket makes a mirror's cuts when it first gets a stamp from after them.
+        let cut = self.registration.cut_after(LeaderEpoch(before.stamp.leader_epoch));
+        let cut_end = cut.map_or(Offset::MAX, |it| it.offset);
         assert!(
             start_offset <= self.start_max
-                && (end_offset.max(self.start_max) >= before.end_offset.min(cut_end) || is_cut),
+                && end_offset.max(self.start_max) >= before.end_offset.min(cut_end),
             "the bucket has only {start_offset}..{end_offset}\n{self}"
         );
-        let replaced = self.start_max..before.end_offset.min(self.history.stable_offset());
-        assert!(
-            !is_cut || !copy.manifest.is_empty() || self.history.range(replaced).is_empty(),
-            "the backup of a cut mirror was dropped before the new one was there\n{self}"
-        );
+        let next_cut = self.registration.cut_after(LeaderEpoch(stamp.leader_epoch));
+        let end_offset = next_cut.map_or(end_offset, |it| it.offset.min(end_offset));
         let offsets = start_offset..end_offset;
-        let batches =
-            Vec::from_iter(copy.batches().filter(|it| it.offsets().end > offsets.start).cloned());
+        let is_kept = |it: &&Batch| (start_offset + 1..=end_offset).contains(&it.offsets().end);
+        let batches = Vec::from_iter(copy.batches().filter(is_kept).cloned());
         // The bucket wins after a loss. It then has abort markers of its own, or an old leader's records.
-        // What it takes back after a missed cut may lie below the history's start.
-        let is_judged = |it: &Batch| !is_cut || it.offsets().end > self.start_max;
-        let is_own = |it: &Batch| is_judged(it) && !self.history.contains(it, self.is_compacted());
-        let own = batches.iter().position(is_own);
-        // An upload of an earlier leader, or one that was under way, may land after the cut.
-        let is_added = own.is_some_and(|it| self.may_land_late(&batches[it], end_offset, &before));
-        let was_cut = self.losses.last().is_some_and(|it| it.cause == Cause::SourceCut);
-        let is_late = is_added && was_cut && cut.is_some() && !copy.manifest.is_tiered();
-        let is_overtaken = is_added && is_deposed && self.may_lead_without_bucket();
-        if (is_cut && own.is_some() && is_deposed) || is_late || is_overtaken {
-            self.bucket = Some(BucketCopy { is_outdated: !is_overtaken, ..copy });
+        let own = batches.iter().position(|it| !self.history.contains(it, self.is_compacted()));
+        // An upload that was under way may land after the next leader has begun without the bucket.
+        let is_deposed = stamp.leader_epoch < self.registration.leader_epoch.0;
+        let is_late = own.is_some_and(|it| self.may_land_late(&batches[it], end_offset, &before));
+        if is_late && is_deposed && self.may_lead_without_bucket() {
+            self.bucket = Some(copy);
             return;
         }
         if let Some(first) = own {
-            assert!(!is_cut, "the bucket keeps records that were cut from a mirror\n{self}");
+            assert!(
+                batches[first].offsets().end <= cut_end,
+                "the bucket keeps records that were cut from a mirror\n{self}"
+            );
             assert!(
                 !self.may_leave_bucket || !self.has_lost_uploads(),
                 "the bucket keeps lost records, after tiering was turned off before a damaged replica had read it\n{self}"
@@ -211,7 +163,10 @@ impl PartitionModel {
             batches[first..].iter().for_each(|it| self.commit(it.clone()));
         }
         // An incomplete replica that is elected adds its own records before it leads.
-        if copy.manifest.compaction.purged_below == end_offset && self.permitted_loss().is_some() {
+        let elected = self.leader().and_then(|it| self.replicas.get(&it)?.snapshot());
+        let may_be_incomplete =
+            end_offset < self.compacted_below && self.permitted_loss().is_some();
+        if may_be_incomplete && elected.is_none_or(|it| !it.is_leader) {
             self.excuse_displaced_keys(end_offset, end_offset);
         }
         self.excuse_keys_of_hole(before.end_offset, &batches);

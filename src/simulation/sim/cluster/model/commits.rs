@@ -10,11 +10,11 @@ use super::history::{Entry, ExcusedKeys, Outcome};
 use super::partition::PartitionModel;
 use super::replica::Sighting;
 use ottla_base::common::Offset;
-use ottla_storage::Log;
 
 impl PartitionModel {
     pub(super) fn check_leader(&mut self, seen: &Sighting<'_>, has_only_grown: bool) {
         let Sighting { node, snapshot: now, .. } = *seen;
+        self.check_cuts(seen);
         let first = *self.leader_by_epoch.entry(now.leader_epoch).or_insert(node);
         assert_eq!(first, node, "an epoch has two leaders\n{self}");
         if !has_only_grown && self.is_in_newest_epoch(now) {
@@ -28,7 +28,6 @@ impl PartitionModel {
                 self.fork(shared_end, &format!("the leader {node}"));
             }
             self.holes.extend(hole);
-            self.take_back_evicted(seen.log);
             self.note_skip(seen);
             self.replica_mut(node).stale_from = None;
             self.has_had_incomplete_leader |= self.may_need_excused_keys(seen);
@@ -38,31 +37,30 @@ impl PartitionModel {
         self.learn_commits(node, now.high_watermark, read);
     }
 
+    /// The first leader after a mirror's cut has nothing of what was cut, wherever it was meanwhile.
+    fn check_cuts(&self, seen: &Sighting<'_>) {
+        let Some(mirror) = &self.registration.mirror else { return };
+        let Some(last_led) = self.leader_by_epoch.keys().next_back() else { return };
+        let new_epochs = last_led.0 + 1..=seen.snapshot.leader_epoch.0;
+        for cut in mirror.cuts.iter().filter(|it| new_epochs.contains(&it.leader_epoch)) {
+            let is_old = |it: &Batch| it.header.leader_epoch.0 < cut.leader_epoch;
+            let has_evicted =
+                seen.log.has_evicted_records() && seen.log.local_start_offset() > cut.offset;
+            assert!(
+                !has_evicted && !seen.read(cut.offset..Offset::MAX).iter().any(is_old),
+                "broker {} leads with records that were cut at {}\n{self}",
+                seen.node,
+                cut.offset
+            );
+        }
+    }
+
     fn note_skip(&mut self, seen: &Sighting<'_>) {
         let local_start = seen.log.local_start_offset();
         let damage = self.replicas[&seen.node].damage.as_ref();
         if seen.log.has_evicted_records() && damage.is_some_and(|it| it.offsets.start < local_start)
         {
             self.skipped_ends.push(local_start);
-        }
-    }
-
-    /// A mirror's leader that has missed a cut brings lost batches back, also those that it has evicted.
-    fn take_back_evicted(&mut self, log: &Log) {
-        if self.registration.mirror.is_some() && log.has_evicted_records() {
-            self.take_back(|_, it| {
-                it.offsets().end <= log.local_start_offset()
-                    && log.epoch_for_offset(it.header.base_offset) == Some(it.header.leader_epoch)
-            });
-        }
-    }
-
-    /// Continues the history with its lost batches, for as long as one of them `has_returned`.
-    fn take_back(&mut self, has_returned: impl Fn(&Self, &Batch) -> bool) {
-        loop {
-            let lost = self.discarded_at(self.history.end()).rfind(|it| has_returned(self, it));
-            let Some(batch) = lost.cloned() else { return };
-            self.extend_history(batch);
         }
     }
 
@@ -168,12 +166,15 @@ impl PartitionModel {
     /// A second election can bring lost batches back, which the leader may have compacted since.
     pub(super) fn commit(&mut self, batch: Batch) {
         let base_offset = batch.header.base_offset;
-        if self.registration.mirror.is_none() {
-            self.take_back(|model, it| {
+        while self.registration.mirror.is_none() && !self.is_in_hole(self.history.end()) {
+            let precedes = |it: &&Batch| {
                 it.header.leader_epoch <= batch.header.leader_epoch
                     && it.offsets().end <= base_offset
-                    && !model.is_in_hole(it.header.base_offset)
-            });
+            };
+            let Some(lost) = self.discarded_at(self.history.end()).rfind(precedes).cloned() else {
+                break;
+            };
+            self.extend_history(lost);
         }
         self.extend_history(batch);
     }

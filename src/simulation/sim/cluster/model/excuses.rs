@@ -12,7 +12,6 @@ use super::history::Outcome;
 use super::partition::PartitionModel;
 use super::replica::ReplicaModel;
 use ottla_base::common::Offset;
-use ottla_storage::Log;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cause {
@@ -137,10 +136,8 @@ impl PartitionModel {
     pub fn excuse_election(&mut self, candidates: &[NodeId]) {
         let ids = self.registration.replicas.iter().filter(|id| candidates.contains(&id.0));
         let bucket_end = self.backed_up_end();
-        let gives_way = |replica: &ReplicaModel| {
-            let partition = replica.view.as_ref().and_then(|it| it.partition.upgrade());
-            let is_outranked = |log: &Log| log.is_incomplete() && log.purged_below() > bucket_end;
-            bucket_end > 0 && partition.and_then(|it| it.peek_log(is_outranked)) == Some(true)
+        let gives_way = |it: &ReplicaModel| {
+            bucket_end > 0 && self.may_give_way_to_bucket(it.held_end, bucket_end)
         };
         let kept_end = |it: &ReplicaModel| if gives_way(it) { bucket_end } else { it.held_end };
         let ends = ids.map(|id| self.replicas.get(&id.0).map_or(0, kept_end));
@@ -207,13 +204,13 @@ impl PartitionModel {
             panic!("{holder} has lost its records from {offset} on\n{self}");
         };
         tracing::info!(self.name, offset, end = self.history.end(), holder, "fork");
-        if let Some(bucket) = &mut self.bucket {
-            bucket.is_outdated |=
-                loss.cause == Cause::SourceCut && offset < bucket.manifest.end_offset;
-        }
         // A cleaner relies only on what is flushed, so a power loss alone costs no older value.
         if loss.cause != Cause::PowerLoss {
             self.excuse_displaced_keys(offset, offset);
+        }
+        // A log that has lost what had displaced some of its records cannot continue a shorter one.
+        if offset < self.compacted_below {
+            self.unknown_purges_end = self.unknown_purges_end.max(offset);
         }
         self.unhealed_loss = Some(loss.cause);
         self.end_before_last_loss = self.history.end();

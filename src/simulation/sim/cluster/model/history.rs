@@ -23,7 +23,7 @@ pub enum Outcome {
 pub struct KeyWrite {
     pub offset: Offset,
     pub key: Bytes,
-    is_tombstone: bool,
+    pub is_tombstone: bool,
 }
 
 #[derive(Clone)]

@@ -13,6 +13,7 @@
 mod batch;
 mod bucket;
 mod commits;
+mod compaction;
 mod excuses;
 mod history;
 mod partition;
@@ -120,11 +121,16 @@ impl RecordModel {
         self.check_uploads();
         let disk = &self.disks[&node].clone();
         let wall_ms = self.wall_ms;
-        let model = self.entry(&partition.topic, key);
+        self.entry(&partition.topic, key);
+        let model = self.partitions.get_mut(&key).expect("just entered");
         if snapshot.is_leader || model.config.is_none() {
             model.config = Some(partition.config().clone());
         }
         model.check_registration(&partition.registration());
+        // A pass of the cleaner changes nothing that makes its own replica be checked.
+        if model.is_compacted() {
+            self.disks.iter().for_each(|(node, disk)| model.check_compaction(*node, disk));
+        }
         partition.peek_log(|log| {
             model
                 .check_replica(&Sighting { node, partition, snapshot, log, disk, wall_ms }, extent);

@@ -77,7 +77,7 @@ pub struct PartitionModel {
     pub(super) has_had_incomplete_leader: bool,
     /// How far any replica has removed tombstones and markers.
     pub(super) purged_below: Offset,
-    /// How far any replica has been compacted, or is being.
+    /// The records that have displaced others on any replica lie below this.
     pub(super) compacted_below: Offset,
     /// A log that has lost its state must take any tombstone below this for purged.
     pub unknown_purges_end: Offset,

@@ -12,6 +12,7 @@ use std::sync::{Arc, Weak};
 use super::super::findings::report;
 use super::super::topology::NodeId;
 use super::batch::{Batch, has_bad_bytes, read_log};
+use super::compaction::SealedFiles;
 use super::excuses::{Cause, Damage};
 use super::history::{ExcusedKeys, Flaw};
 use super::partition::PartitionModel;
@@ -45,6 +46,7 @@ pub struct ReplicaModel {
     pub(super) has_lagged: bool,
     /// A reassignment has taken the replica away, so its log may begin anew.
     pub(super) was_unassigned: bool,
+    pub(super) sealed_files: SealedFiles,
 }
 
 #[derive(Clone)]
@@ -114,11 +116,6 @@ impl PartitionModel {
         }
         let is_within_log = now.high_watermark <= now.end_offset;
         assert!(is_within_log, "the high watermark of broker {node} is beyond its log\n{self}");
-        if before.is_some() {
-            self.check_purges(seen);
-        }
-        self.purged_below = self.purged_below.max(seen.log.purged_below());
-        self.compacted_below = self.compacted_below.max(seen.log.reliance().until);
         let has_only_grown = before.is_some_and(|it| {
             it.end_offset <= now.end_offset
                 && it.is_leader == now.is_leader
@@ -130,7 +127,6 @@ impl PartitionModel {
         if before.is_none() {
             self.learn_early_commits(seen);
         }
-        self.note_late_skip(seen);
         self.check_start(seen);
         self.check_end(seen, old_start);
         let has_new_isr = before.is_some_and(|it| it.partition_epoch != now.partition_epoch);
@@ -187,28 +183,6 @@ impl PartitionModel {
                 "a restart has raised the high watermark of broker {node}, {}\n{self}",
                 self.circumstances()
             ));
-        }
-    }
-
-    /// A sole replica refills its log from the bucket, where a key would outlive its tombstone.
-    fn check_purges(&self, seen: &Sighting<'_>) {
-        let purged_below = seen.log.purged_below();
-        let is_sole =
-            self.registration.replicas == [BrokerId(seen.node)] && self.replicas.len() == 1;
-        // A log that has lost what it relied on counts as purged to its end.
-        let has_given_up =
-            self.permitted_loss().is_some() && purged_below == seen.snapshot.end_offset;
-        if is_sole
-            && !has_given_up
-            && self.bucket.is_some()
-            && self.is_in_bucket()
-            && purged_below > self.purged_below
-            && seen.snapshot.is_leader
-        {
-            assert!(
-                purged_below <= self.backed_up_end(),
-                "a sole replica has purged tombstones below {purged_below} that its backup lacks\n{self}"
-            );
         }
     }
 
@@ -313,10 +287,8 @@ impl PartitionModel {
             let cut = self.permitted_loss().filter(|it| it.cause == Cause::SourceCut);
             let stale_from =
                 cut.map(|it| it.from).into_iter().chain(self.replicas[&node].stale_from);
-            // After an opening, the bucket takes the records back, which the end of the run checks.
             let is_cut = self.registration.mirror.is_some()
-                && (stale_from.min().is_some_and(|it| it <= evicted.start)
-                    || evicted.end <= self.uncut_bucket_end());
+                && stale_from.min().is_some_and(|it| it <= evicted.start);
             assert!(
                 is_cut || evicted.into_iter().all(|offset| self.is_in_hole(offset)),
                 "broker {node} has evicted records that the bucket lacks\n{self}"
@@ -332,24 +304,12 @@ impl PartitionModel {
             || self.permitted_loss().is_some()
             || (is_behind && self.unhealed_loss.is_some());
         // A leader cannot continue a log that ends among evicted or purged records.
-        let is_outrun = replica.held_end <= self.purged_below.max(self.backed_up_end());
+        let purged_below = self.purged_below.max(self.unknown_purges_end);
+        let is_outrun = replica.held_end <= purged_below.max(self.backed_up_end());
         let may_have_gaps = self.is_compacted() || self.registration.mirror.is_some();
         // Nor can it confirm the records in its gaps that the replica does not know to be committed.
         let is_overtaken = self.is_compacted() && replica.held_end < self.compacted_below;
         ((is_outrun || is_overtaken) && is_behind) || (follows_loss && (is_outrun || may_have_gaps))
-    }
-
-    /// A follower may skip to where its leader's segments began before a mirror was cut.
-    fn note_late_skip(&mut self, seen: &Sighting<'_>) {
-        let (end, committed_end) = (seen.snapshot.end_offset, self.history.end());
-        if !seen.snapshot.is_leader
-            && end > committed_end
-            && seen.log.local_start_offset() == end
-            && self.permitted_loss().is_some_and(|it| it.cause == Cause::SourceCut)
-            && self.discarded.values().any(|it| it.offsets().end == end)
-        {
-            self.replica_mut(seen.node).stale_from.get_or_insert(committed_end);
-        }
     }
 
     fn check_end(&mut self, seen: &Sighting<'_>, old_start: Offset) {
@@ -440,9 +400,7 @@ impl PartitionModel {
         let is_in_sync = self.registration.isr.contains(&BrokerId(node))
             && self.leader_by_epoch.contains_key(&self.registration.leader_epoch)
             && now.leader_epoch == self.registration.leader_epoch
-            && now.end_offset >= self.history.end()
-            // A new leader that has missed a mirror's cut brings records back that its followers lack.
-            && (!self.registration.is_closed() || now.high_watermark >= self.history.end());
+            && now.end_offset >= self.history.end();
         // A replica that has noticed a fault serves nobody, and is judged when it does again.
         if !is_in_sync
             || (now.is_damaged && (replica.damage.is_some() || self.unhealed_loss.is_some()))

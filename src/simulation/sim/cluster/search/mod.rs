@@ -16,9 +16,9 @@ mod plan;
 mod recovery;
 mod remains;
 mod run;
+mod seed_thread;
 mod tests;
 
-use std::cell::Cell;
 use std::panic::catch_unwind;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -33,10 +33,6 @@ use plan::Plan;
 use run::RunResult;
 
 const DEFAULT_MINUTES: f64 = 10.0;
-
-thread_local! {
-    static IS_IN_SEED: Cell<bool> = const { Cell::new(false) };
-}
 
 /// Returns `None` if a known fault has ended the run, and the message of any other failure.
 fn try_seed(seed: u64, plan: &Plan) -> Result<Option<RunResult>, String> {
@@ -61,11 +57,12 @@ fn search(seeds: std::ops::Range<u64>, time: Duration) -> Coverage {
             && let Some(seed) = next_seed()
         {
             let plan = Plan::draw(seed);
-            IS_IN_SEED.set(true);
-            let result = try_seed(seed, &plan);
-            IS_IN_SEED.set(false);
+            let outcome =
+                seed_thread::run(move || (try_seed(seed, &Plan::draw(seed)), findings::take()));
+            let (result, found) =
+                outcome.unwrap_or_else(|failure| (Err(failure), Default::default()));
             let mut coverage = lock(&coverage);
-            coverage.add(seed, findings::take(), clock.now().0);
+            coverage.add(seed, found, clock.now().0);
             match result {
                 Ok(result) => coverage
                     .pairs
@@ -104,13 +101,6 @@ fn simulation_of_many_clusters() {
         return println!("known faults: {:?}", findings::take().known_faults);
     }
     println!("searching from seed {} for {time:?}", seeds.start);
-    // The search prints each kind of failure once, with its seed. Other tests may run beside it.
-    let hook = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
-        if !IS_IN_SEED.get() {
-            hook(panic);
-        }
-    }));
     let coverage = search(seeds, time);
     println!("{coverage}");
     assert!(coverage.seed_count > 0, "no seed has run");

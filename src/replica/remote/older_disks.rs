@@ -1,4 +1,4 @@
-//! A cluster that regains its bucket with older disks may have records that the bucket has deleted or
+//! A cluster that takes its bucket back with older disks may have records that the bucket has deleted or
 //! replaced since. Getting those back may be why the disks were put back, so both sides keep what they
 //! have until the operator chooses.
 
@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 
+use super::compare::{Conflict, Purpose, Step};
 use super::job::{Job, Urgency};
-use super::reconcile::contradicts;
-use super::{JOBS_MAX, RemoteStorage, TierError};
+use super::{JOBS_MAX, RemoteStorage};
 use crate::partition::Partition;
 use ottla_base::common::TopicPartition;
 use ottla_remote::{Cleanup, Manifest};
@@ -19,7 +19,7 @@ use ottla_storage::{DiskError, Log};
 const CHECK_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Whether the log has records below the bucket's start that its own retention would keep.
-fn has_deleted_records(
+pub(super) fn has_deleted_records(
     log: &Log,
     manifest: &Manifest,
     cleanup: Cleanup,
@@ -33,22 +33,6 @@ fn has_deleted_records(
     let newest_ms = log.segment_largest_timestamp(log.segment_base_for(end_offset - 1))?;
     let expiry_ms = now_ms.saturating_sub(cleanup.retention_ms);
     Ok(cleanup.retention_ms < 0 || newest_ms.is_none_or(|it| it >= expiry_ms))
-}
-
-impl Job<'_> {
-    /// Fails with [`TierError::LocalRecords`] if following `manifest` would cost the log records.
-    pub(super) async fn check_regain(&self, manifest: &Arc<Manifest>) -> Result<(), TierError> {
-        if !manifest.is_regained || !self.log.mode().has_copy() {
-            return Ok(());
-        }
-        let (manifest, now_ms) = (manifest.clone(), self.storage.env.clock.wall_ms());
-        let cleanup = Cleanup::of(&self.log.partition.config());
-        let is_costly = self.storage.with_log(self.log, move |log, stable_offset| {
-            Ok(contradicts(log, stable_offset, &manifest)
-                || has_deleted_records(log, &manifest, cleanup, now_ms)?)
-        });
-        if is_costly.await? { Err(TierError::LocalRecords) } else { Ok(()) }
-    }
 }
 
 impl RemoteStorage {
@@ -71,7 +55,8 @@ impl RemoteStorage {
         let log = self.log_of(&partition).filter(|_| has_records)?;
         let manifest = Arc::new(log.folder.manifest().await.ok()?);
         let job = Job { storage: self, log: &log, urgency: Urgency::Routine };
-        let is_kept = matches!(job.check_regain(&manifest).await, Err(TierError::LocalRecords));
+        let is_kept =
+            job.compare(&manifest, Purpose::Follow).await.ok()? == Step::Stop(Conflict::OlderDisk);
         is_kept.then(|| TopicPartition::new(partition.topic.clone(), partition.index))
     }
 }

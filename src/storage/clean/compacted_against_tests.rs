@@ -1,4 +1,4 @@
-//! Tests that a log stores what its compaction has relied on.
+//! Tests that a log stores what it was compacted against.
 
 use super::tests::{TestHooks, bounds, config, limits, plain_batch, producer_batch, run_pass};
 use super::*;
@@ -27,10 +27,13 @@ fn plain_log() -> (TestDisk, LogDir, Log) {
 fn a_pass_relies_on_its_range_and_on_the_markers_of_its_transactions() {
     let transactional = log_with(&producer_batch(7, 0, true, &[("k", Some("new"))]));
     for ((disk, _dir, mut log), until) in [(plain_log(), 2), (transactional, 3)] {
-        assert_eq!(log.reliance(), Reliance::NONE);
+        assert_eq!(log.compacted_against(), CompactedAgainst::NONE);
         run_pass(&mut log, None, NOW);
         disk.sim.crash(1);
-        assert_eq!(disk.reopen(None).1.reliance(), Reliance { until, epoch: Some(EPOCH) });
+        assert_eq!(
+            disk.reopen(None).1.compacted_against(),
+            CompactedAgainst { until, epoch: Some(EPOCH) }
+        );
     }
 }
 
@@ -48,7 +51,7 @@ fn a_pass_swaps_nothing_in_after_a_cut_that_has_spared_its_segments() {
 }
 
 #[test]
-fn a_copy_takes_on_the_reliance_of_its_source_with_its_first_gap_until_it_is_emptied() {
+fn a_copy_takes_on_the_compacted_against_of_its_source_with_its_first_gap_until_it_is_emptied() {
     let (_disk, _dir, mut log) = plain_log();
     let read = |log: &Log, offset| log.read(offset, 2, usize::MAX, true).unwrap().read().unwrap();
     let whole = read(&log, 0);
@@ -57,8 +60,8 @@ fn a_copy_takes_on_the_reliance_of_its_source_with_its_first_gap_until_it_is_emp
     let mut copy = disk.create(&disk.open().unwrap());
     for (batches, expected) in [(read(&log, 1), 9), (whole, 0)] {
         copy.truncate_to(0, NOW).unwrap();
-        copy.append_replicated(&batches, EPOCH, &Reliance::assumed(9).into(), NOW).unwrap();
-        assert_eq!(copy.reliance().until, expected);
+        copy.append_replicated(&batches, EPOCH, &CompactedAgainst::assumed(9).into(), NOW).unwrap();
+        assert_eq!(copy.compacted_against().until, expected);
     }
 }
 
@@ -69,9 +72,9 @@ fn a_log_of_an_earlier_format_assumes_all_that_was_committed() {
     disk.shut_down(dir, log);
     let path = disk.path.join("orders-0/partition.metadata");
     let state = String::from_utf8(disk.files.read(&path).unwrap()).unwrap();
-    disk.files.write(&path, state.split_once("relied_on").unwrap().0.as_bytes()).unwrap();
+    disk.files.write(&path, state.split_once("compacted_against").unwrap().0.as_bytes()).unwrap();
     disk.write_checkpoint("replication-offset-checkpoint", 3);
-    assert_eq!(disk.reopen(Some(7)).1.reliance(), Reliance::assumed(3));
+    assert_eq!(disk.reopen(Some(7)).1.compacted_against(), CompactedAgainst::assumed(3));
 }
 
 /// That release overwrites the first lines of the state, and leaves the others as they are.
@@ -83,7 +86,7 @@ fn a_log_that_an_earlier_release_has_compacted_since_assumes_the_same() {
     log.store_state().unwrap();
     disk.shut_down(dir, log);
     disk.write_checkpoint("replication-offset-checkpoint", 5);
-    assert_eq!(disk.reopen(Some(7)).1.reliance(), Reliance::assumed(5));
+    assert_eq!(disk.reopen(Some(7)).1.compacted_against(), CompactedAgainst::assumed(5));
 }
 
 #[test]
@@ -95,7 +98,7 @@ fn a_deletion_beyond_the_last_pass_makes_a_log_assume_nothing() {
     log.store_state().unwrap();
     disk.shut_down(dir, log);
     disk.write_checkpoint("replication-offset-checkpoint", 5);
-    assert_eq!(disk.reopen(Some(7)).1.reliance().until, 2);
+    assert_eq!(disk.reopen(Some(7)).1.compacted_against().until, 2);
 }
 
 #[test]
@@ -103,7 +106,7 @@ fn a_log_that_has_skipped_an_epoch_has_none_of_its_records() {
     let (_disk, _dir, mut log) = plain_log();
     run_pass(&mut log, None, NOW);
     log.append_marker(&marker(7, 0, true, 0), None, 0, LeaderEpoch(EPOCH.0 + 2), NOW).unwrap();
-    let reach = |epoch| log.as_sequel(Reliance { until: 4, epoch: Some(epoch) }).end_offset;
+    let reach = |epoch| log.as_source(CompactedAgainst { until: 4, epoch: Some(epoch) }).end_offset;
     assert_eq!([reach(EPOCH), reach(LeaderEpoch(EPOCH.0 + 1))], [4, 0]);
 }
 
@@ -114,20 +117,26 @@ fn a_copy_of_a_topic_that_is_no_longer_compacted_relies_on_nothing() {
     let disk = TestDisk::new(Default::default());
     let mut copy = disk.create(&disk.open().unwrap());
     let batches = log.read(1, 2, usize::MAX, true).unwrap().read().unwrap();
-    copy.append_replicated(&batches, EPOCH, &Reliance::assumed(9).into(), NOW).unwrap();
-    assert_eq!(copy.reliance(), Reliance::NONE);
+    copy.append_replicated(&batches, EPOCH, &CompactedAgainst::assumed(9).into(), NOW).unwrap();
+    assert_eq!(copy.compacted_against(), CompactedAgainst::NONE);
 }
 
 #[test]
 fn a_gap_that_a_repair_has_left_at_a_segments_end_outlasts_a_kill() {
     let log = patch_with_a_gap(6);
-    assert_eq!((log.end_offset(), log.reliance().until, log.is_incomplete()), (6, 6, false));
+    assert_eq!(
+        (log.end_offset(), log.compacted_against().until, log.is_incomplete()),
+        (6, 6, false)
+    );
 }
 
 #[test]
 fn a_lagging_replica_that_is_patched_with_a_gap_relies_on_records_beyond_its_end() {
     let log = patch_with_a_gap(9);
-    assert_eq!((log.reliance(), log.is_incomplete()), (Reliance::assumed(9), true));
+    assert_eq!(
+        (log.compacted_against(), log.is_incomplete()),
+        (CompactedAgainst::assumed(9), true)
+    );
 }
 
 /// The other replica has compacted away the record that has gone bad here. The log is killed afterwards.
@@ -137,7 +146,7 @@ fn patch_with_a_gap(committed_until: i64) -> crate::Log {
     let mut log = disk.create(&dir);
     fill(&mut log, 1);
     log.flush().unwrap();
-    log.allow_gaps(Reliance::assumed(1)).unwrap();
+    log.allow_gaps(CompactedAgainst::assumed(1)).unwrap();
     fill(&mut log, 2);
     log.roll(NOW).unwrap();
     fill(&mut log, 3);
