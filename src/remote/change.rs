@@ -71,13 +71,16 @@ impl<'a> ManifestChange<'a> {
         folder: &'a PartitionFolder,
         env: &'a Env,
         stamp: Stamp,
-        manifest: Manifest,
+        mut manifest: Manifest,
         precondition: Precondition,
     ) -> Result<Self, RemoteError> {
         if manifest.stamp > stamp {
             return Err(RemoteError::Fenced);
         }
         let landed = Arc::new(manifest.clone());
+        if manifest.version == 0 {
+            manifest.cut_epoch = stamp.leader_epoch;
+        }
         let (points, takeover, caught_up_ms, discards) = Default::default();
         Ok(Self {
             folder,

@@ -121,7 +121,14 @@ impl ManifestChange<'_> {
         let (folder, manifest) = (self.folder, self.manifest());
         let (mut tail, mut seen_ids, mut offset) = (Tail::default(), BTreeSet::new(), from);
         while let Some(entry) = folder.find_chunk(manifest, offset, i64::MIN).await? {
-            let chunk = folder.read(manifest, &entry).await?.batches;
+            let chunk = match folder.read(manifest, &entry).await {
+                // Records that are given up must not hold the cut up.
+                Err(error) if error.is_loss() && entry.base_offset >= from => {
+                    tracing::warn!(%error, "a cut cannot set the records of a lost object aside");
+                    Bytes::new()
+                }
+                chunk => chunk?.batches,
+            };
             let kept_bytes: usize = headers_below(&chunk, from).map(|it| it.size_bytes()).sum();
             let cut = chunk.slice(kept_bytes..);
             if entry.base_offset < from {

@@ -73,9 +73,9 @@ pub struct Manifest {
     /// See [`Self::epochs_exact_from`]. Formats before 17 lack this.
     #[prost(int64, optional, tag = "18")]
     pub(crate) exact_from: Option<Offset>,
-    /// All cuts that a mirror has had up to this leader epoch are made.
+    /// See [`Self::cut_epoch`].
     #[prost(int32, tag = "19")]
-    pub cut_epoch: i32,
+    pub(crate) cut_epoch: i32,
 }
 
 /// The policy that was in force for the log. A negative limit is none.
@@ -294,12 +294,18 @@ impl Manifest {
         self.cleanup.is_some_and(|it| it.is_tiered)
     }
 
+    /// All cuts that a mirror has had up to this leader epoch are made. An empty folder needs none.
+    pub fn cut_epoch(&self) -> LeaderEpoch {
+        LeaderEpoch(if self.version == 0 { i32::MAX } else { self.cut_epoch })
+    }
+
     /// Where to cut if the records from `offset` on are to go. Compaction may have removed any earlier
-    /// record in favour of one of those, so nothing of a compacted log stays.
+    /// record in favour of one of those, so nothing of a compacted log stays. Its next upload brings back what
+    /// the log has kept, which a tiered one could not.
     pub fn cut_offset_for(&self, offset: Offset) -> Offset {
         let is_compacted = self.cleanup.is_some_and(|it| it.is_compacted)
             || self.compaction != Compaction::default();
-        if is_compacted && offset < self.end_offset { 0 } else { offset }
+        if is_compacted && !self.is_tiered() && offset < self.end_offset { 0 } else { offset }
     }
 
     fn entries(&self) -> impl Iterator<Item = &Entry> {

@@ -305,6 +305,11 @@ impl Fetcher {
         // serve only what it knows to be committed.
         let wants_high_watermark = config.replication.is_rack_aware()
             || ottla_metadata::is_internal_topic(&partition.topic);
+        // A leader of 0.5.0 needs it to judge an earlier leader's records that lie in its gaps.
+        let has_old_uncommitted = high_watermark < position.end_offset
+            && position.last_epoch < Some(position.leader_epoch)
+            && !partition.is_closed();
+        let names_high_watermark = wants_high_watermark || has_old_uncommitted;
         let request = FetchPartition {
             partition: partition.index,
             current_leader_epoch: position.leader_epoch.0,
@@ -313,7 +318,7 @@ impl Fetcher {
             compacted_against: encode_compacted_against(awaited),
             log_start_offset: start_offset,
             partition_max_bytes: config.replication.replica_fetch_max_bytes,
-            high_watermark: if wants_high_watermark { high_watermark } else { Offset::MAX },
+            high_watermark: if names_high_watermark { high_watermark } else { Offset::MAX },
             ..FetchPartition::default()
         };
         self.session.set(key, request);

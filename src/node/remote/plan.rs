@@ -209,6 +209,9 @@ impl RestorePlan<'_> {
             record.replicas = brokers.cycle().skip(first).take(count).collect();
             record.directories.truncate(count);
         }
+        if topic.partition(index).is_none() {
+            record.mirror.iter_mut().for_each(|it| it.cuts.clear());
+        }
         record.leader_epoch = point.next_epoch;
         record.restore_point = vec![point];
         self.target.apply_record(&record.into());

@@ -166,7 +166,7 @@ impl Takeover<'_> {
         let aborted_txns = manifest.aborts_since_restore().copied().collect();
         let mut end = PartitionEnd::of(manifest, manifest.stamp.leader_epoch);
         // The first leader makes the cuts that the bucket has missed.
-        let cut_epoch = LeaderEpoch(manifest.cut_epoch);
+        let cut_epoch = manifest.cut_epoch();
         if let Some(cut) = topic.partition(source.index).and_then(|it| it.cut_after(cut_epoch)) {
             end.point = end.point.cut_at(manifest.cut_offset_for(cut.offset));
         }

@@ -4,8 +4,12 @@ use super::plan::{RestoreKind, RestorePlan, check_authorizer};
 use super::snapshot::snapshot_records;
 use ottla_config::BrokerConfig;
 use ottla_metadata::{ConfigResourceType, Image};
-use ottla_protocol::records::metadata::{AccessControlEntryRecord, ConfigRecord, TopicRecord};
+use ottla_protocol::records::metadata::{
+    AccessControlEntryRecord, ConfigRecord, MirrorCut, PartitionMirror, PartitionRecord,
+    TopicRecord,
+};
 use ottla_remote::Cleanup;
+use uuid::Uuid;
 
 /// A cluster with the topic `t`. Each setting is `NAME:KEY=VALUE`, for that topic or for brokers.
 fn image(settings: &str) -> Image {
@@ -31,9 +35,12 @@ fn image(settings: &str) -> Image {
     image
 }
 
-fn restore(kind: RestoreKind, current: &Image, old: &Image, cleanup: Option<Cleanup>) -> Image {
-    let config = &BrokerConfig::default();
-    let mut plan = RestorePlan {
+fn empty_plan<'a>(
+    kind: RestoreKind,
+    config: &'a BrokerConfig,
+    current: &'a Image,
+) -> RestorePlan<'a> {
+    RestorePlan {
         kind,
         config,
         current,
@@ -42,7 +49,12 @@ fn restore(kind: RestoreKind, current: &Image, old: &Image, cleanup: Option<Clea
         newest_ms: 0,
         ends: Default::default(),
         kept_generations: Vec::new(),
-    };
+    }
+}
+
+fn restore(kind: RestoreKind, current: &Image, old: &Image, cleanup: Option<Cleanup>) -> Image {
+    let config = BrokerConfig::default();
+    let mut plan = empty_plan(kind, &config, current);
     plan.add_snapshot(snapshot_records(old).collect());
     plan.keep_cleanups(Vec::from_iter(cleanup.map(|it| ("t".into(), it))));
     plan.target
@@ -113,4 +125,24 @@ fn older_disks_take_no_setting_that_would_delete_their_records() {
     let newer = image("t:retention.ms=1 t:cleanup.policy=compact t:segment.ms=9");
     let target = restore(RestoreKind::OlderDisks, &image(""), &newer, None);
     assert_eq!(target.topic_configs("t"), image("t:segment.ms=9").topic_configs("t"));
+}
+
+#[test]
+fn a_partition_that_is_newer_than_the_snapshot_gets_no_cuts_of_another() {
+    let (config, current, mut old) = (BrokerConfig::default(), Image::default(), image(""));
+    let topic_id = Uuid::from_u128(9);
+    let creation = TopicRecord { name: "copy".into(), topic_id, ..Default::default() }.into();
+    let cuts = vec![MirrorCut { leader_epoch: 1_001, offset: 50 }];
+    let mirror = vec![PartitionMirror { cuts, ..Default::default() }];
+    old.apply_record(&creation);
+    old.apply_record(
+        &PartitionRecord { topic_id, partition_id: 0, mirror, ..Default::default() }.into(),
+    );
+    let mut plan = empty_plan(RestoreKind::Rebuild, &config, &current);
+    plan.target.apply_record(&creation);
+    for index in [0, 1] {
+        plan.add_partition(old.topic("copy").unwrap(), index, Default::default());
+    }
+    let partitions = plan.target.topic("copy").unwrap().partitions.values();
+    assert_eq!(Vec::from_iter(partitions.map(|it| it.mirror.as_ref().unwrap().cuts.len())), [1, 0]);
 }

@@ -83,7 +83,7 @@ impl Partition {
     }
 
     pub(crate) fn complete_flush(&self, plan: &FlushPlan) {
-        self.with_state(|state, wakeups| {
+        self.with_disk(|state, wakeups| {
             if let Some(log) = state.log_mut() {
                 log.complete_flush(plan);
             }

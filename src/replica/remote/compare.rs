@@ -97,7 +97,10 @@ pub(super) fn compare(
     purpose: Purpose,
 ) -> Step {
     if let Purpose::CatchUp { refetch_from, comparable_end } = purpose {
-        return plan_catch_up(log, manifest, refetch_from, comparable_end);
+        return match replica.pending_cut {
+            Some(offset) => Step::CutLog(plan_mirror_cut(log, manifest, offset)),
+            None => plan_catch_up(log, manifest, refetch_from, comparable_end),
+        };
     }
     if purpose == Purpose::TakeOver && manifest.end_offset == 0 && replica.awaits_own_records {
         return Step::TakeBack;
@@ -105,6 +108,7 @@ pub(super) fn compare(
     // Getting such records back may be why older disks were put in.
     if manifest.has_older_disks
         && replica.mode.has_copy()
+        && replica.pending_cut.is_none()
         && (lookups.has_deleted_records || contradicts(log, replica.stable_offset, manifest))
     {
         return if purpose == Purpose::TakeOver {
@@ -113,7 +117,7 @@ pub(super) fn compare(
             Step::Stop(Conflict::OlderDisk)
         };
     }
-    if let Some(cut) = replica.partition.cut_after(LeaderEpoch(manifest.cut_epoch)) {
+    if let Some(cut) = replica.partition.cut_after(manifest.cut_epoch()) {
         let end_offset = manifest.cut_offset_for(cut.offset);
         let cut = Step::CutBucket {
             start_offset: 0,
@@ -157,11 +161,7 @@ fn plan_upload(log: &Log, manifest: &Manifest, replica: &ReplicaFacts, lookups: 
     if is_left_over && !manifest.is_empty() && is_log_newer(log, manifest) {
         let start_offset = log.start_offset().min(bucket_end);
         let end_offset = common_end(log, manifest).max(start_offset);
-        return Step::CutBucket {
-            start_offset,
-            end_offset,
-            cut_epoch: LeaderEpoch(manifest.cut_epoch),
-        };
+        return Step::CutBucket { start_offset, end_offset, cut_epoch: manifest.cut_epoch() };
     }
     let evicted_end = log.history().map_or(0, |it| it.end_offset.min(log.local_start_offset()));
     if evicted_end > bucket_end.max(log.start_offset()) {

@@ -122,7 +122,11 @@ impl Job<'_> {
     }
 
     /// For the steps that change nothing in the bucket.
-    async fn carry_out(&self, step: Step, manifest: &Manifest) -> Result<JobProgress, TierError> {
+    pub(super) async fn carry_out(
+        &self,
+        step: Step,
+        manifest: &Manifest,
+    ) -> Result<JobProgress, TierError> {
         let problem = match step {
             Step::Lead => return self.lead(0).await,
             Step::CutLog(truncation) => {

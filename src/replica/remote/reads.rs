@@ -212,7 +212,7 @@ impl RemoteStorage {
             known => {
                 let manifest = self.read_manifest(log).await?;
                 // Its chunks may name aborts whose markers a mirror's cut has taken.
-                let has_missed_cut = log.partition.is_cut_after(LeaderEpoch(manifest.cut_epoch));
+                let has_missed_cut = log.partition.is_cut_after(manifest.cut_epoch());
                 if has_missed_cut && log.term.duty != BucketDuty::Read {
                     return Err(TierError::Postponed);
                 }

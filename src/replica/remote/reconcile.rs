@@ -130,9 +130,13 @@ impl Job<'_> {
         let comparable_end = self.find_comparable_end(manifest).await?;
         let step =
             self.compare(manifest, Purpose::CatchUp { refetch_from, comparable_end }).await?;
-        let Step::CatchUp { cut, history } = step else {
-            self.adopt(manifest).await?;
-            return self.lead_at_end(manifest).await;
+        let (cut, history) = match step {
+            Step::CatchUp { cut, history } => (cut, history),
+            Step::Agree => {
+                self.adopt(manifest).await?;
+                return self.lead_at_end(manifest).await;
+            }
+            step => return self.carry_out(step, manifest).await,
         };
         if let Some(truncation) = cut {
             self.cut(truncation).await?;

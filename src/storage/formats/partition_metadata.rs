@@ -20,7 +20,7 @@ const COMPACTED_AGAINST_KEY: &str = "relied_on: ";
 const COPY_KEY: &str = "copy_id: ";
 /// Only a log that may have gaps has this line, after all others. Without it, no epoch's start is exact.
 const EXACT_KEY: &str = "exact_from: ";
-/// Only a mirror that was cut has this line. If it is torn or corrupt, it counts as absent.
+/// Only a mirror that was cut has this line. If it is torn or corrupt, all cuts count as made.
 const CUT_KEY: &str = "cut_epoch: ";
 /// Only a tiered log has this line, before that of a mirror. It may be torn only before anything is evicted.
 const TIERED_KEY: &str = "tiered: ";
@@ -163,9 +163,7 @@ impl LogState {
                 compacted_against: parse_compacted_against(file),
                 copy_id: parse_number_line(file, COPY_KEY),
                 history: History::parse(file),
-                cut_epoch: parse_number_line(file, CUT_KEY)
-                    .and_then(|it| it.try_into().ok())
-                    .map(LeaderEpoch),
+                cut_epoch: parse_cut_epoch(file),
                 epochs_exact_from: match state.is_never_compacted {
                     true => Some(0),
                     false => parse_number_line(file, EXACT_KEY),
@@ -196,6 +194,12 @@ fn number_line(key: &str, number: i64) -> String {
 
 fn parse_number_line(file: &str, key: &str) -> Option<i64> {
     without_checksum(&file[file.find(key)?..])?.strip_prefix(key)?.parse().ok()
+}
+
+/// Making a cut again would take the records that have followed it.
+fn parse_cut_epoch(file: &str) -> Option<LeaderEpoch> {
+    let epoch = parse_number_line(file, CUT_KEY).and_then(|it| it.try_into().ok());
+    file.contains(CUT_KEY).then_some(LeaderEpoch(epoch.unwrap_or(i32::MAX)))
 }
 
 fn compacted_against_line(compacted_against: CompactedAgainst) -> String {

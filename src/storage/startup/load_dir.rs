@@ -19,6 +19,7 @@ use crate::formats::file_names::{
 use crate::formats::partition_metadata::{
     LogState, StateLine, complete_new_file, decode_partition_metadata, is_torn_partition_metadata,
 };
+use crate::formats::segment_list::ListedSegment;
 use crate::optional_files::{exists, read_entry};
 use crate::writing::flush::run_flush_plans;
 use crate::writing::load::LogLoader;
@@ -302,7 +303,7 @@ impl LogDir {
         partition: TopicPartition,
         is_future: bool,
         mut loader: LogLoader,
-        entries: Vec<DirEntry>,
+        mut entries: Vec<DirEntry>,
         checkpoints: &StartupCheckpoints,
     ) -> Result<LoadedLog, StorageError> {
         let metadata = read_entry(&loader.partition_dir, PARTITION_METADATA)?.unwrap_or_default();
@@ -311,6 +312,10 @@ impl LogDir {
             .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());
         let topic_id = decode_topic_id(&loader.partition_dir, &metadata);
         let line = LogState::decode(&metadata);
+        // An operator accepts the gaps by removing the state's line.
+        if topic_id.is_some() && matches!(line, StateLine::Absent { is_never_compacted: false }) {
+            remove_list(&self.context.files, &loader.partition_dir, &mut entries)?;
+        }
         let cleaner_offset = checkpoints.cleaner_offsets.get(&partition).copied();
         loader.state_file = self.initial_state(topic_id, &line, cleaner_offset);
         let high_watermark = loader.high_watermark.unwrap_or(0);
@@ -346,7 +351,10 @@ impl LogDir {
         // The next recovery would end the log at a gap that is not below its recovery point.
         let is_start_flushed = loader.recovery_point >= Some(log.first_base_offset());
         let damaged_from = log.lost_start().filter(|_| !is_start_flushed).or(gap).or(damaged_from);
-        let damaged_from = damaged_from.into_iter().chain(log.lost_from()).min();
+        // Nothing repairs the copy of a move.
+        let useless_from = (is_future && log.has_losses()).then_some(0);
+        let damaged_from =
+            [damaged_from, log.lost_from(), useless_from].into_iter().flatten().min();
         let committed_offset = high_watermark;
         // Segments that are lost may have had records that were never committed.
         let start_offset = log.lost_start().unwrap_or(Offset::MAX).min(log.start_offset());
@@ -476,6 +484,12 @@ fn complete_torn_state(files: &Files, dir: &Dir, metadata: &[u8]) -> Result<(), 
         Err(error) if error.is_full() => Ok(()),
         result => result,
     }
+}
+
+fn remove_list(files: &Files, dir: &Dir, entries: &mut Vec<DirEntry>) -> Result<(), DiskError> {
+    let list = entries.extract_if(.., |it| ListedSegment::parse(&it.name).is_some());
+    list.map(|it| dir.path().join(it.name))
+        .try_for_each(|it| files.remove_file(&it).context("remove", &it))
 }
 
 fn assume_worst_state(log: &mut Log) {

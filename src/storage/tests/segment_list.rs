@@ -136,3 +136,31 @@ fn a_power_loss_does_not_bring_the_entry_of_lost_bytes_back() {
         assert_eq!(load_after_kill(&disk).log.flushed_end_at_start(), 14, "seed {seed}");
     }
 }
+
+#[test]
+fn the_manuals_way_to_accept_a_gap_leaves_no_damage() {
+    let disk = TestDisk::new(small_config());
+    let dir = disk.open().unwrap();
+    let mut log = disk.create(&dir);
+    fill(&mut log, 20);
+    disk.shut_down(dir, log);
+    remove_segment(&disk, 7);
+    let path = disk.path.join("orders-0/partition.metadata");
+    let state = String::from_utf8(disk.files.read(&path).unwrap()).unwrap();
+    disk.files.write(&path, state.split("ottla_compacted").next().unwrap().as_bytes()).unwrap();
+    for _ in 0..2 {
+        let loaded = load_after_kill(&disk);
+        assert_eq!((loaded.damaged_from, loaded.log.end_offset()), (None, 20));
+    }
+}
+
+#[test]
+fn the_copy_of_a_move_is_damaged_by_the_loss_of_its_first_segment() {
+    let (disk, dir, log) = compacted_log();
+    disk.shut_down(dir, log);
+    remove_segment(&disk, 0);
+    let future = disk.path.join(format!("orders-0.{}-future", "a".repeat(32)));
+    disk.files.rename(&disk.path.join("orders-0"), &future).unwrap();
+    let loaded = load_after_kill(&disk);
+    assert_eq!((loaded.is_future, loaded.damaged_from), (true, Some(0)));
+}

@@ -27,6 +27,10 @@ impl Log {
         self.findings.follows_crash
     }
 
+    pub(crate) fn has_losses(&self) -> bool {
+        self.findings.has_losses
+    }
+
     /// Whether the startup has cut bytes from the log's end. A power loss may have taken the note of
     /// the last flush, so they may have been durable records that have gone bad.
     pub fn has_cut_torn_write(&self) -> bool {

@@ -40,7 +40,8 @@ impl LeaderEpochs {
         {
             return false;
         }
-        self.entries.retain(|(e, start)| *e <= epoch && *start < start_offset);
+        self.entries
+            .truncate(self.entries.partition_point(|it| it.0 <= epoch && it.1 < start_offset));
         // A replica that has led without writing may go on to fetch records of the epoch before.
         if self.latest() != Some(epoch) {
             self.entries.push((epoch, start_offset));

@@ -7,7 +7,7 @@ use kafka_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
 
-use crate::admin::{Admin, AttemptError, RequestTarget, topic_name};
+use crate::admin::{Admin, RequestTarget, topic_name};
 use ottla_base::common::{Offset, TopicPartition};
 use ottla_protocol::batch::batches;
 use ottla_protocol::messages::fetch::EpochStart;
@@ -71,11 +71,11 @@ pub fn find_epoch_starts(
     source: &mut Admin,
     leader: i32,
     mut searches: BTreeMap<TopicPartition, EpochSearch<'_>>,
-) -> Result<(), AttemptError> {
+) {
     loop {
         searches.retain(|_, it| it.epoch.is_some());
         if searches.is_empty() {
-            return Ok(());
+            return;
         }
         let mut topics: Vec<OffsetForLeaderTopic> = Vec::new();
         for (name, search) in &searches {
@@ -94,7 +94,7 @@ pub fn find_epoch_starts(
         }
         let request =
             OffsetForLeaderEpochRequest::default().with_replica_id((-1).into()).with_topics(topics);
-        let response = source.send(RequestTarget::Node(leader), &request)?;
+        let Ok(response) = source.send(RequestTarget::Node(leader), &request) else { return };
         for (name, search) in &mut searches {
             let topic = response.topics.iter().find(|it| **it.topic == *name.topic);
             let row =

@@ -398,7 +398,7 @@ impl Fetcher {
             let search = EpochSearch::new(append, cursor.source_epoch)?;
             Some((cursor.copy.name.clone(), search))
         });
-        find_epoch_starts(&mut self.source, leader, searches.into_btree_map())?;
+        find_epoch_starts(&mut self.source, leader, searches.into_btree_map());
         if astray.is_empty() { Ok(()) } else { self.find_positions(&astray) }
     }
 

@@ -318,3 +318,36 @@ async fn a_follower_that_is_cut_among_its_evicted_records_waits_for_the_bucket_t
     assert_eq!((it.settle().await, it.in_bucket().await), ([0, 5, 5], 0..5));
     assert!(it.node.partition(0).is_leading());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_chunk_among_the_cut_ones_does_not_hold_the_cut_up() {
+    let it = setup("delete").start().await;
+    it.write("abcdefghi").await;
+    it.lose_chunk(3);
+    let mut it = closed(it).await;
+    assert_eq!(it.cut_at(2).await, 2);
+    it.copy("x", 3).await;
+    assert_eq!(it.read_bucket().await, "abx");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tiered_log_that_was_once_compacted_keeps_its_evicted_records_through_a_cut() {
+    let mut it = closed(TieredNode::with_history().await).await;
+    it.settle().await;
+    let mut manifest = it.manifest().await;
+    manifest.compaction.purged_below = 4;
+    assert_eq!(manifest.cut_offset_for(19), 19);
+    assert_eq!(it.cut_at(19).await, 19);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_corrupt_line_of_the_state_does_not_have_a_cut_made_again() {
+    let mut it = backed_up_mirror().await;
+    assert_eq!(it.cut_at(2).await, 2);
+    it.copy("xyz", 5).await;
+    let flip = |state: &mut Vec<u8>| {
+        *state = String::from_utf8_lossy(state).replace("cut_epoch: 0", "cut_epoch: 1").into();
+    };
+    let it = it.restart(|files| edit(files, "/data/t-0/partition.metadata", flip)).await;
+    assert_eq!(it.read(0).await, "abxyz");
+}
