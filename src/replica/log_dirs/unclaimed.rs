@@ -363,7 +363,9 @@ impl LogClaim<'_> {
         let log = &mut current.log;
         let mut offsets = vec![current.damaged_from];
         // The copy has what a sole replica gives up here, and must not delete that too.
-        if self.policy.refill == Refill::Download {
+        let is_recopied =
+            self.policy.refill == Refill::Nothing && self.policy.writer == Writer::Source;
+        if self.policy.refill == Refill::Download || is_recopied {
             offsets.push(log.lost_start());
         }
         offsets.push(log.settle_lost_start(self.is_replicated(), self.log_dirs.now_ms()));

@@ -23,6 +23,8 @@ use ottla_storage::{CompactedAgainst, SourceGaps, StorageError};
 const REPORT_AGE_MAX: Duration = Duration::from_secs(10);
 const DAMAGE: &str = "The copy has corrupt or missing records. Unless another replica supplies them, \
     delete the copy to mirror it anew.";
+const PENDING_CUT: &str =
+    "The target has put off a cut. Is its disk full, or its bucket slow or away?";
 
 /// Why a leader takes no writes from clients.
 pub(super) enum MirrorState {
@@ -230,6 +232,16 @@ impl Partition {
     pub fn mirror_status(self: &Arc<Self>, now: Instant) -> Option<MirrorStatus> {
         let mut state = self.lock_unless_slow()?;
         let mirror = state.role().partition.mirror.clone()?;
+        if state.role().is_elected && state.pending_cut().is_some() {
+            let (is_closed, failure) = (mirror.is_closed(), Some(PENDING_CUT.into()));
+            let copied_end = NO_OFFSET;
+            return Some(MirrorStatus {
+                is_closed,
+                copied_end,
+                failure,
+                ..MirrorStatus::default()
+            });
+        }
         let (high_watermark, copied_end) = (state.high_watermark(), self.confirmed_end(&state));
         let Some(MirrorState::Closed(report)) = state.mirror() else {
             let copied_end = state.leader_log().ok()?.copied_end(LeaderEpoch(mirror.opening_epoch));

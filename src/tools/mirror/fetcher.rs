@@ -301,7 +301,7 @@ impl Fetcher {
         }
         let is_cut = append.cut_offset >= 0 || append.restart_offset >= 0;
         if is_cut && end_offset == append.end_offset {
-            let reason = "The target has put off a cut. Is its disk full, its bucket slow or away, or one of its nodes not upgraded?";
+            let reason = "The target has put off a cut. Is its disk full, its controller away, or one of its nodes not upgraded?";
             self.take_step(key, Err(reason.to_owned()));
         } else if cursor.is_empty() && end_offset < copy.wanted.start {
             self.appends.insert(key, cursor.report().with_restart_offset(copy.wanted.start));
