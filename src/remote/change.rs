@@ -71,16 +71,13 @@ impl<'a> ManifestChange<'a> {
         folder: &'a PartitionFolder,
         env: &'a Env,
         stamp: Stamp,
-        mut manifest: Manifest,
+        manifest: Manifest,
         precondition: Precondition,
     ) -> Result<Self, RemoteError> {
         if manifest.stamp > stamp {
             return Err(RemoteError::Fenced);
         }
         let landed = Arc::new(manifest.clone());
-        if manifest.version == 0 {
-            manifest.cut_epoch = stamp.leader_epoch;
-        }
         let (points, takeover, caught_up_ms, discards) = Default::default();
         Ok(Self {
             folder,
@@ -406,6 +403,8 @@ impl<'a> ManifestChange<'a> {
         }
         if self.landed.version == 0 {
             self.manifest.past.first_generation = self.stamp.generation;
+            // A new folder has nothing that an earlier cut could concern.
+            self.manifest.cut_epoch = self.stamp.leader_epoch;
         }
         let now_ms = swap_time(self.landed.written_ms, self.env.clock.wall_ms());
         self.keep_landed(now_ms).await?;

@@ -67,7 +67,10 @@ fn removed_first_segments_return_as_far_as_a_replica_that_comes_late_has_them() 
                 for extension in ["log", "index", "timeindex"] {
                     cluster.remove_file(3, &segments[0].with_extension(extension));
                 }
-                cluster.remove_file(3, &segments[0].with_file_name("leader-epoch-checkpoint"));
+                let entry = intact
+                    .keys()
+                    .find(|it| it.to_string_lossy().contains("kept-0/.ottla_segment_0_"));
+                cluster.remove_file(3, entry.expect("a listed segment"));
             }
             cluster.start(2).await;
             cluster.clock.sleep(40 * SECOND).await;
