@@ -45,6 +45,7 @@ fn install_hook() {
 }
 
 /// `work` must catch its panics. If one cannot be caught, this returns all messages, and leaks the thread.
+#[expect(clippy::disallowed_methods, reason = "the thread is around a simulation, not in one")]
 pub fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
     static HOOK: Once = Once::new();
     HOOK.call_once(install_hook);
