@@ -72,7 +72,7 @@ fn a_log_of_an_earlier_format_assumes_all_that_was_committed() {
     disk.shut_down(dir, log);
     let path = disk.path.join("orders-0/partition.metadata");
     let state = String::from_utf8(disk.files.read(&path).unwrap()).unwrap();
-    disk.files.write(&path, state.split_once("compacted_against").unwrap().0.as_bytes()).unwrap();
+    disk.files.write(&path, state.split_once("relied_on").unwrap().0.as_bytes()).unwrap();
     disk.write_checkpoint("replication-offset-checkpoint", 3);
     assert_eq!(disk.reopen(Some(7)).1.compacted_against(), CompactedAgainst::assumed(3));
 }
