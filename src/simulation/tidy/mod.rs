@@ -26,8 +26,9 @@ const EXEMPTIONS: &[(&str, &str, &str)] = &[
     ("src/build.rs",                "disallowed_methods", "a build script has no `env`"),
     ("src/tests/main.rs",           "disallowed_methods", "users of the binary have no `env`"),
     ("src/tools/lib.rs",            "disallowed_methods", "tools are not simulated"),
+    ("src/simulation/sim/cluster/search/seed_thread.rs", "disallowed_methods", "the thread is around a simulation, and may never end"),
 ];
-const _: () = assert!(EXEMPTIONS.len() <= 10);
+const _: () = assert!(EXEMPTIONS.len() <= 11);
 
 pub struct SourceFile {
     /// The path from the repository's root.

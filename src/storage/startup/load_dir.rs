@@ -306,16 +306,7 @@ impl LogDir {
         mut entries: Vec<DirEntry>,
         checkpoints: &StartupCheckpoints,
     ) -> Result<LoadedLog, StorageError> {
-        let metadata = read_entry(&loader.partition_dir, PARTITION_METADATA)?.unwrap_or_default();
-        // The strict check is several times as fast as the lossy one.
-        let metadata = String::from_utf8(metadata)
-            .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());
-        let topic_id = decode_topic_id(&loader.partition_dir, &metadata);
-        let line = LogState::decode(&metadata);
-        // An operator accepts the gaps by removing the state's line.
-        if topic_id.is_some() && matches!(line, StateLine::Absent { is_never_compacted: false }) {
-            remove_list(&self.context.files, &loader.partition_dir, &mut entries)?;
-        }
+        let (topic_id, line) = self.read_state(&loader.partition_dir, &mut entries)?;
         let cleaner_offset = checkpoints.cleaner_offsets.get(&partition).copied();
         loader.state_file = self.initial_state(topic_id, &line, cleaner_offset);
         let high_watermark = loader.high_watermark.unwrap_or(0);
@@ -374,6 +365,26 @@ impl LogDir {
             is_unused,
             checkpointed_offset: loader.recovery_point,
         })
+    }
+
+    /// An operator accepts a log's gaps by removing the line of its state, so its list of segments then goes too.
+    fn read_state(
+        &self,
+        dir: &Dir,
+        entries: &mut Vec<DirEntry>,
+    ) -> Result<(Option<TopicId>, StateLine), DiskError> {
+        let metadata = read_entry(dir, PARTITION_METADATA)?.unwrap_or_default();
+        // The strict check is several times as fast as the lossy one.
+        let metadata = String::from_utf8(metadata)
+            .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());
+        let (topic_id, line) = (decode_topic_id(dir, &metadata), LogState::decode(&metadata));
+        if topic_id.is_some() && matches!(line, StateLine::Absent { is_never_compacted: false }) {
+            for entry in entries.extract_if(.., |it| ListedSegment::parse(&it.name).is_some()) {
+                let path = dir.path().join(entry.name);
+                self.context.files.remove_file(&path).context("remove", &path)?;
+            }
+        }
+        Ok((topic_id, line))
     }
 
     /// Kafka and earlier releases note compaction only as a `cleaner_offset` in its checkpoint, and
@@ -484,12 +495,6 @@ fn complete_torn_state(files: &Files, dir: &Dir, metadata: &[u8]) -> Result<(), 
         Err(error) if error.is_full() => Ok(()),
         result => result,
     }
-}
-
-fn remove_list(files: &Files, dir: &Dir, entries: &mut Vec<DirEntry>) -> Result<(), DiskError> {
-    let list = entries.extract_if(.., |it| ListedSegment::parse(&it.name).is_some());
-    list.map(|it| dir.path().join(it.name))
-        .try_for_each(|it| files.remove_file(&it).context("remove", &it))
 }
 
 fn assume_worst_state(log: &mut Log) {

@@ -67,7 +67,7 @@ impl Model {
         let has_displaced = log.local_start_offset() == 0 && headers.keys().next() > Some(&0);
         assert!(
             !has_displaced || log.compacted_against().until > 3,
-            "a gap has outlasted its compacted_against"
+            "a gap has lost what it was compacted against"
         );
         let set_aside = offsets_set_aside(disk, &disk.path);
         for (offset, (_, promise)) in self.0.iter().filter(|it| !headers.contains_key(it.0)) {
