@@ -28,22 +28,22 @@ pub fn skip_producer_ids(image: &Image, survivor: BrokerId, now_ms: i64) -> Meta
 pub fn recovery_records(image: &Image, survivor: BrokerId, now_ms: i64) -> Vec<MetadataRecord> {
     let mut records = vec![skip_producer_ids(image, survivor, now_ms)];
     for (topic, index, partition) in image.topics().partitions() {
+        // A sole replica's too, or a mirror would take its new records for those that it has copied.
+        let mut recovered = PartitionRegistration {
+            leader_epoch: LeaderEpoch(partition.leader_epoch.0 + EPOCH_MARGIN),
+            partition_epoch: partition.partition_epoch + 1,
+            ..partition.clone()
+        };
         if partition.replicas.len() > 1 {
-            let mut replicas = partition.replicas.clone();
-            replicas.compact_sort_by_key(|id| {
+            recovered.last_known_elr = partition.replicas.clone();
+            recovered.last_known_elr.compact_sort_by_key(|id| {
                 (Some(*id) != partition.leader, !partition.isr.contains(id))
             });
-            let waiting = PartitionRegistration {
-                leader: None,
-                leader_epoch: LeaderEpoch(partition.leader_epoch.0 + EPOCH_MARGIN),
-                partition_epoch: partition.partition_epoch + 1,
-                isr: Vec::new(),
-                elr: Vec::new(),
-                last_known_elr: replicas,
-                ..partition.clone()
-            };
-            records.push(waiting.to_record(topic.id.0, index).into());
+            recovered.leader = None;
+            recovered.isr.clear();
+            recovered.elr.clear();
         }
+        records.push(recovered.to_record(topic.id.0, index).into());
     }
     records
 }

@@ -543,6 +543,20 @@ fn after_a_recovery_the_most_complete_log_leads_in_an_epoch_that_no_lost_change_
 }
 
 #[test]
+fn a_sole_replica_goes_on_leading_after_a_recovery_and_reuses_no_epoch() {
+    let mut fixture = fixture("1");
+    let sole = ottla_metadata::PartitionRegistration {
+        replicas: vec![BrokerId(1)],
+        isr: vec![BrokerId(1)],
+        directories: fixture.partition().directories[..1].to_vec(),
+        ..fixture.partition().clone()
+    };
+    fixture.replay(&[sole.to_record(fixture.log(&[]).topic_id.0, 0).into()]);
+    fixture.replay(&crate::recovery_records(fixture.image(), BrokerId(1), 0));
+    assert_eq!(fixture.summary(), "isr 1 elr  leader 1 epoch 1000");
+}
+
+#[test]
 fn two_recoveries_of_the_same_metadata_hand_out_different_producer_ids() {
     let [first, second] = [1_800_000_000_000, 1_800_000_060_000].map(|now_ms| {
         let mut fixture = fixture("1");
