@@ -185,7 +185,7 @@ impl Partition {
         self.with_state(|state, wakeups| {
             // Skipping records that cannot be repaired raises the high watermark.
             if state.followers().is_some() {
-                state.waiters_mut().wake_all(wakeups);
+                state.waiters.wake_all(wakeups);
             }
             let high_watermark = state.high_watermark();
             let is_closed = state.mirror().is_some();
@@ -241,12 +241,14 @@ impl Partition {
         current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<(LeaderEpoch, Offset)>, ReplicaError> {
         self.with_state(|state, _| {
-            let awaits_copy =
-                state.role().partition.is_closed() && requester != OffsetRequester::Replica;
+            let partition = &state.role().partition;
+            let awaits_copy = partition.is_closed() && requester != OffsetRequester::Replica;
+            let was_cut = partition.cut_after(LeaderEpoch::NONE).is_some();
             let log = state.leader_log_in_epoch(current_leader_epoch)?;
-            // The epoch may go on at the source, and a consumer that has read there is not truncated.
+            // The epoch may go on at the source, and a consumer that has read there is not truncated. But
+            // after a cut from 100 to 50, one that went on waiting at 100 would miss the new 50..100.
             if awaits_copy && epoch >= log.last_epoch().unwrap_or(LeaderEpoch(0)) {
-                return Ok(Some((epoch, Offset::MAX)));
+                return Ok(Some((epoch, if was_cut { log.end_offset() } else { Offset::MAX })));
             }
             Ok(log.end_offset_for_epoch(epoch))
         })

@@ -254,6 +254,16 @@ async fn a_backup_is_cut_with_its_log_and_keeps_the_rest_aside() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_consumer_beyond_a_cut_is_sent_back_before_the_source_has_new_records() {
+    let mut it = backed_up_mirror().await;
+    let (partition, consumer) = (it.node.partition(0), crate::OffsetRequester::Debugger);
+    let epoch_end = || partition.offset_for_leader_epoch(LeaderEpoch(1), consumer, None).unwrap();
+    assert_eq!(epoch_end(), Some((LeaderEpoch(1), Offset::MAX)));
+    it.cut_at(2).await;
+    assert_eq!(epoch_end(), Some((LeaderEpoch(1), 2)));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_backup_that_has_missed_a_cut_brings_nothing_back_in_an_unclean_election() {
     for is_opened in [false, true] {
         let mut it = backed_up_mirror().await;
