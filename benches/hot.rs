@@ -23,7 +23,7 @@ use ottla_protocol::batch::{
 use ottla_protocol::messages::{FetchResponse, ProduceRequest, ProduceResponse, fetch, produce};
 use ottla_protocol::wire::{ResponseChunks, ResponseRecords, WireRequest, WireResponse};
 use ottla_storage::{
-    Cut, CutOutcome, LocalBase, Log, LogConfig, LogDir, LogDirOptions, LogDirOwner,
+    Cut, CutOutcome, LocalBase, LockedDir, Log, LogConfig, LogDirOptions, LogDirOwner,
 };
 use support::{NOW_MS, PRODUCE_VERSION, TOPIC, batch, produce_frame};
 
@@ -204,7 +204,8 @@ fn append(log: &mut Log, batch: &CheckedBatch) {
 fn new_log(path: &std::path::Path, config: LogConfig) -> Log {
     let identity = LogDirOwner { cluster_id: None, node_id: BrokerId(1) };
     let options = LogDirOptions::default();
-    let dir = LogDir::open(&Files::Real, &Random::seeded(1), path, &identity, &options);
+    let dir = LockedDir::acquire(&Files::Real, path, &identity)
+        .and_then(|it| it.open(&Random::seeded(1), &identity, &options));
     let config = Arc::new(ArcSwap::from_pointee(config));
     let topic_id = TopicId(uuid::Uuid::from_u128(1));
     let dir = dir.expect("a log directory");

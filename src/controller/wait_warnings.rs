@@ -79,7 +79,7 @@ fn describe(image: &Image, cause: &WaitCause, first: &TopicPartition, count: usi
     };
     let nodes: Vec<String> = cause.missing.iter().map(|id| format!("node {id}")).collect();
     let wait = match nodes.is_empty() {
-        true => "every replica that was in sync has lost records or its directory; put that back"
+        true => "every replica that was in sync has lost records or its directory; a directory can be put back"
             .to_owned(),
         false => format!("waiting for {}, which may have more records", nodes.join(" and ")),
     };

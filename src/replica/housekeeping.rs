@@ -13,7 +13,6 @@ use super::replication::BrokerClocks;
 use super::topics::{ReplicaLifecycle, TopicTable};
 use ottla_base::common::millis;
 use ottla_base::env::{Env, Instant};
-use ottla_storage::Log;
 
 /// How often each housekeeping task runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -162,7 +161,7 @@ impl Housekeeper {
         if due.producer_expiration {
             for partition in self.topics.partitions_in(dir_index) {
                 let expiry_ms = self.expiry_time_ms(&partition, now_ms);
-                partition.expire_producers(Log::check_idle_producers, expiry_ms);
+                partition.change_log(|log| log.check_idle_producers(expiry_ms));
             }
         }
         if let Some(round) = due.flush {
@@ -215,7 +214,7 @@ impl Housekeeper {
     pub fn sweep_ahead(&self, ahead_ms: i64) -> usize {
         let now_ms = self.env.clock.wall_ms();
         let sweep = |partition: &Arc<Partition>| {
-            partition.expire_producers(Log::expire_producers, now_ms + ahead_ms);
+            partition.change_log(|log| log.expire_producers(now_ms + ahead_ms));
             let count = self.apply_retention(partition, now_ms, now_ms + ahead_ms);
             if partition.stats().is_leader { count } else { 0 }
         };

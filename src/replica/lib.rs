@@ -77,7 +77,7 @@ pub use ottla_storage::{CompactedAgainst, SourceGaps};
 pub use partition::{
     CopyPosition, FetchPosition, FetchReader, FollowerFetch, FollowerStep, IsolationLevel,
     IsrProposal, LeaderRecords, ListedOffset, LogDescription, LogReadInfo, MirrorAppendParams,
-    MirrorStatus, OffsetRequester, OffsetSpec, Partition, ProducerStanding, ProposalOutcome,
+    MirrorStatus, OffsetRequester, OffsetSpec, Partition, ProducerInLog, ProposalOutcome,
     Truncation, VerificationParams, encode_compacted_against,
 };
 #[cfg(any(test, feature = "testing"))]

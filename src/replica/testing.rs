@@ -31,7 +31,7 @@ use ottla_protocol::records::metadata::{
     RemoveTopicRecord, TopicRecord,
 };
 use ottla_remote::{Bucket, Owner, Precondition, SimStore};
-use ottla_storage::{CompactedAgainst, LogClientError, LogDir, LogDirOptions, LogDirOwner};
+use ottla_storage::{CompactedAgainst, LockedDir, LogClientError, LogDirOptions, LogDirOwner};
 
 pub const NOW_MS: i64 = 1_700_000_000_000;
 pub const BROKER_EPOCH: i64 = 40;
@@ -92,7 +92,9 @@ impl TestNode {
         let identity = LogDirOwner { cluster_id: Some("c".to_owned()), node_id: BrokerId(1) };
         let open = |path: &&str| {
             let path = std::path::Path::new(path);
-            LogDir::open(&env.files, &env.random, path, &identity, options).unwrap()
+            LockedDir::acquire(&env.files, path, &identity)
+                .and_then(|it| it.open(&env.random, &identity, options))
+                .unwrap()
         };
         let dirs = paths.iter().map(open).collect();
         let failed_dirs: Arc<Mutex<Vec<bool>>> = Arc::default();

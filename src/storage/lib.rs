@@ -63,6 +63,7 @@ pub use formats::partition_metadata::has_corrupt_state;
 pub use formats::partition_metadata::{History, has_evicted_records};
 pub use formats::producer_snapshot::decode_entries as decode_producer_snapshot;
 pub use formats::registration::StoredRegistration;
+pub use formats::segment_list::PREFIX as SEGMENT_LIST_PREFIX;
 pub use formats::txn_index::{AbortedTxn, ENTRY_BYTES as TXN_INDEX_ENTRY_BYTES};
 pub use reading::chunks::{CheckedBatches, ChunkFile, REMOTE_CACHE_DIR_NAME};
 pub use reading::read::{LogSlices, ReadPlan};

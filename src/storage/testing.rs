@@ -10,6 +10,7 @@ use bytes::Bytes;
 use super::{
     CheckpointRow, LoadLogsParams, Log, LogConfig, LogDir, LogDirOptions, LogDirOwner, StorageError,
 };
+use crate::LockedDir;
 use crate::formats::segment_list::ListedSegment;
 use crate::startup::load_dir::LoadLogsResult;
 use ottla_base::common::{
@@ -49,7 +50,8 @@ impl TestDisk {
         let owner = LogDirOwner { cluster_id: Some("cluster".to_owned()), node_id: BrokerId(1) };
         let open_segments_max = self.open_segments_max;
         let options = LogDirOptions { open_segments_max, ..LogDirOptions::default() };
-        LogDir::open(&self.files, &Random::seeded(1), &self.path, &owner, &options)
+        LockedDir::acquire(&self.files, &self.path, &owner)
+            .and_then(|it| it.open(&Random::seeded(1), &owner, &options))
     }
 
     pub fn load(&self, dir: &LogDir, last_broker_epoch: Option<i64>) -> LoadLogsResult {

@@ -19,7 +19,7 @@ use ottla_coordinator::txn::{IdleProducer, ProducerIdAndEpoch};
 use ottla_metadata::TXN_TOPIC;
 use ottla_protocol::error::ErrorCode;
 use ottla_protocol::messages::OttlaQueryRequest;
-use ottla_replica::{Partition, ProducerStanding};
+use ottla_replica::{Partition, ProducerInLog};
 
 pub(crate) const QUERY_NAME: &str = "transaction-losses";
 /// How long a starting producer waits for the brokers if a loss may have happened, and otherwise.
@@ -230,8 +230,8 @@ impl Broker {
         let partitions = self.replicas.topics.local_partitions();
         let doubtful = self.find_doubtful(partitions, producer, deadline).await;
         let mut commits = Vec::new();
-        for (partition, standing) in &doubtful {
-            let abort = standing.as_ref().and_then(|it| it.abort);
+        for (partition, in_log) in &doubtful {
+            let abort = in_log.as_ref().and_then(|it| it.abort);
             let own = abort.filter(|it| Some(it.producer_epoch.0) == query.committed_epoch);
             commits.extend(own.map(|it| (partition.name(), TxnEnd { commit: true, ..it })));
         }
@@ -239,8 +239,8 @@ impl Broker {
         let partitions = doubtful.into_iter().map(|(partition, _)| partition).collect();
         let rest = self.find_doubtful(partitions, producer, deadline).await;
         LossReport {
-            is_producer_ahead: rest.iter().any(|(_, standing)| standing.is_some()),
-            has_gaps: rest.iter().any(|(_, standing)| standing.is_none()),
+            is_producer_ahead: rest.iter().any(|(_, in_log)| in_log.is_some()),
+            has_gaps: rest.iter().any(|(_, in_log)| in_log.is_none()),
             ..LossReport::default()
         }
     }
@@ -251,18 +251,16 @@ impl Broker {
         partitions: Vec<Arc<Partition>>,
         producer: ProducerIdAndEpoch,
         deadline: Instant,
-    ) -> Vec<(Arc<Partition>, Option<ProducerStanding>)> {
+    ) -> Vec<(Arc<Partition>, Option<ProducerInLog>)> {
         if partitions.is_empty() {
             return Vec::new();
         }
         let search = self.env.tasks.spawn_blocking(move || {
-            let standings = partitions.into_iter().map(|partition| {
-                let standing = partition.standing_of(producer.id, producer.epoch, deadline);
-                (partition, standing)
+            let producers = partitions.into_iter().map(|partition| {
+                let in_log = partition.find_producer(producer.id, producer.epoch, deadline);
+                (partition, in_log)
             });
-            standings
-                .filter(|(_, standing)| standing.as_ref().is_none_or(|it| it.is_ahead))
-                .collect()
+            producers.filter(|(_, in_log)| in_log.as_ref().is_none_or(|it| it.is_ahead)).collect()
         });
         search.await.unwrap_or_default()
     }

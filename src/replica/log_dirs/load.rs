@@ -40,7 +40,7 @@ pub fn load_directories(
     let mut unopened_paths = config.unopened_dirs.clone();
     let mut had_clean_shutdown = true;
     let mut logs = LogsByPartition::new();
-    let mut vanished = BTreeSet::new();
+    let (mut vanished, mut maybe_vanished) = (BTreeSet::new(), Vec::new());
     let mut registrations = Vec::new();
     let mut last_failure = None;
     let log_config = |name: &TopicPartition| {
@@ -76,6 +76,7 @@ pub fn load_directories(
         had_clean_shutdown &= loaded.had_clean_shutdown;
         registrations.push(registration);
         vanished.extend(loaded.vanished);
+        maybe_vanished.extend(loaded.maybe_vanished);
         let dir_index = opened.len();
         let dir = ManagedLogDir::new(&env.files, storage, path, loaded.logs.len());
         loaded.logs.into_iter().for_each(|log| add_unclaimed(&mut logs, log, dir_index));
@@ -88,6 +89,9 @@ pub fn load_directories(
         return Err(error.into());
     }
     had_clean_shutdown &= unopened_paths.is_empty();
+    if unopened_paths.is_empty() {
+        report_vanished(config.broker_id, image, &logs, vanished.iter().chain(&maybe_vanished));
+    }
 
     let mut changes = compare_with_registration(config.broker_id, image, &opened, &logs);
     let last_epoch = last_broker_epoch.filter(|_| image.has_replication());
@@ -98,6 +102,21 @@ pub fn load_directories(
     let loaded =
         LoadedDirectories { dirs: opened, unopened_paths, had_clean_shutdown, flushed_topics };
     Ok((loaded, UnclaimedLogs::new(logs, vanished, changes)))
+}
+
+/// A log that was deleted on purpose is no longer assigned to this broker, and one that was moved is among `logs`.
+fn report_vanished<'a>(
+    broker_id: BrokerId,
+    image: &Image,
+    logs: &LogsByPartition,
+    names: impl Iterator<Item = &'a TopicPartition>,
+) {
+    for name in names.filter(|it| !logs.contains_key(it)) {
+        let partition = image.topic(&name.topic).and_then(|it| it.partition(name.partition));
+        if partition.is_some_and(|it| it.replicas.contains(&broker_id)) {
+            tracing::warn!(partition = %name, "the folder of a replica is gone, so it has only what other replicas, a bucket or a mirror's source give back");
+        }
+    }
 }
 
 fn compare_with_registration(
@@ -251,7 +270,9 @@ fn report_missing_dirs(
             tracing::error!(
                 directory.id = format_uuid(directory_id), partitions = partitions.len(), %first,
                 "a log directory is missing; its partitions are offline until it is back in \
-                 `log.dirs`, or until an unclean election brings them back empty"
+                 `log.dirs`. To begin one anew, empty, run: ottla tools leader-election \
+                 --bootstrap-server HOST:PORT --election-type unclean --topic {} --partition {}",
+                first.topic, first.partition
             );
         }
     }

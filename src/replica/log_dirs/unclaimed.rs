@@ -186,9 +186,6 @@ impl UnclaimedLogs {
             None if may_be_offline && !log_dirs.has_offline_dirs() => Some(0),
             None => (claim.is_dir_gone() || has_vanished).then_some(0),
         };
-        if has_vanished && current.is_none() && !may_be_offline && !claim.is_replicated() {
-            tracing::warn!(partition = %claim.name, "the folder of a sole replica is gone, so it has only what a bucket or a mirror's source gives back");
-        }
         let is_damaged = damaged_from.is_some() && claim.is_replicated();
         let (dir_index, log) = match current {
             Some(current) => (current.dir_index, Some(configure(current.log))),
@@ -483,7 +480,9 @@ impl LogClaim<'_> {
             tracing::error!(
                 partition = %self.name,
                 "a partition is offline because its records may be in a log directory that is \
-                 missing; bring that back, or have an unclean election begin it anew"
+                 missing; bring that back. To begin it anew, empty, run: ottla tools leader-election \
+                 --bootstrap-server HOST:PORT --election-type unclean --topic {} --partition {}",
+                self.name.topic, self.name.partition
             );
         }
         logs.extract_if(.., |it| it.is_unused).for_each(|it| self.discard(&it, None));

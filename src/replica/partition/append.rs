@@ -155,7 +155,7 @@ impl Partition {
         let condition = unmet_condition(self, state, acks, last_offset, config)?;
         let notify = notify.get_or_insert_default().clone();
         let registration = WaiterRegistration::new(self, state, condition, notify);
-        let resignation_count = state.resignation_count();
+        let resignation_count = state.resignation_count;
         Some(PendingAck { registration, acks, last_offset, is_marker: false, resignation_count })
     }
 
@@ -330,7 +330,7 @@ impl PendingAck {
             if let Err(error) = state.leader_log() {
                 return Some(Err(error));
             }
-            if state.resignation_count() != self.resignation_count {
+            if state.resignation_count != self.resignation_count {
                 return Some(Err(state.role().not_leader_error()));
             }
             // Below its minimum the ISR commits nothing, so a coordinator is told without waiting.

@@ -153,9 +153,7 @@ impl Partition {
             }
             let end_offset = log.end_offset();
             let has_rolled = log.active_base_offset() != segment;
-            // The offset is within the log, so this cannot fail.
-            let _ =
-                log.advance_start_offset(records.start_offset.min(high_watermark).min(end_offset));
+            log.raise_start_offset(records.start_offset.min(high_watermark).min(end_offset));
             state.set_high_watermark(high_watermark);
             state.wake_satisfied_waiters(&config, wakeups);
 

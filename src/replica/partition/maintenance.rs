@@ -92,11 +92,7 @@ impl Partition {
     }
 
     pub(crate) fn abort_flush(&self, plan: &FlushPlan) {
-        self.with_state(|state, _| {
-            if let Some(log) = state.log_mut() {
-                log.abort_flush(plan);
-            }
-        });
+        self.change_log(|log| log.abort_flush(plan));
     }
 }
 
@@ -116,8 +112,8 @@ impl Partition {
 
     /// Notes how far a pass has compacted the log, unless that was cut or replaced since `view`.
     pub(crate) fn complete_pass(&self, view: &CleanView, first_dirty_offset: Offset) {
-        self.with_state(|state, _| {
-            if let Some(log) = state.log_mut().filter(|log| view.is_uncut(log)) {
+        self.change_log(|log| {
+            if view.is_uncut(log) {
                 log.set_first_dirty_offset(first_dirty_offset);
             }
         });
@@ -204,11 +200,7 @@ impl Partition {
         });
         let Some(cuts) = cuts else { return Ok(()) };
         dir.collect_cuts(&cuts)?;
-        self.with_state(|state, _| {
-            if let Some(log) = state.log_mut() {
-                log.forget_cuts(&cuts);
-            }
-        });
+        self.change_log(|log| log.forget_cuts(&cuts));
         Ok(())
     }
 
@@ -220,11 +212,8 @@ impl Partition {
         })
     }
 
-    pub(crate) fn expire_producers(&self, expire: fn(&mut Log, i64), now_ms: i64) {
-        self.with_state(|state, _| {
-            if let Some(log) = state.log_mut() {
-                expire(log, now_ms);
-            }
-        });
+    /// Calls `change` under the lock, if there is a log. It must not touch the records.
+    pub(crate) fn change_log(&self, change: impl FnOnce(&mut Log)) {
+        self.with_state(|state, _| state.log_mut().map(change));
     }
 }

@@ -99,7 +99,7 @@ pub use isr::{IsrProposal, ProposalOutcome};
 pub(super) use maintenance::{FlushRound, FlushScope};
 pub use mirror::{CopyPosition, MirrorAppendParams, MirrorStatus};
 pub use offsets::{ListedOffset, OffsetRequester, OffsetSpec};
-pub use orphans::ProducerStanding;
+pub use orphans::ProducerInLog;
 pub(super) use policy::{
     LogPolicy, PurgeLimit, PurgeWait, Refill, UploadPressure, UploadTerms, Writer,
 };
@@ -390,6 +390,6 @@ impl Partition {
     }
 
     pub fn has_waiters(&self) -> bool {
-        self.with_state(|state, _| !state.waiters_mut().is_empty())
+        self.with_state(|state, _| !state.waiters.is_empty())
     }
 }

@@ -10,7 +10,7 @@ use ottla_base::env::Instant;
 
 /// How a log relates to a coordinator that has a producer idle.
 #[derive(Default)]
-pub struct ProducerStanding {
+pub struct ProducerInLog {
     /// The log has a later epoch of the producer, or an open transaction.
     pub is_ahead: bool,
     /// The marker that aborts that transaction, if this replica can write it.
@@ -41,22 +41,22 @@ impl Partition {
 
     /// Waits for a slow disk, so workers must not call it. Returns `None` if that is stalled, or at
     /// the `deadline`.
-    pub fn standing_of(
+    pub fn find_producer(
         &self,
         id: ProducerId,
         epoch: ProducerEpoch,
         deadline: Instant,
-    ) -> Option<ProducerStanding> {
+    ) -> Option<ProducerInLog> {
         let state = self.disk().lock_unless(&self.state, || self.disks.clock.now() >= deadline)?;
         Some(self.run_locked(state, |state, _| {
             let Some(producer) = state.log().and_then(|log| log.producers().get(id)) else {
-                return ProducerStanding::default();
+                return ProducerInLog::default();
             };
             let registration = &state.role().partition;
             // A follower may have yet to fetch the marker.
             let is_follower = registration.leader.is_some_and(|id| id != self.broker_id);
             let is_open = producer.txn_first_offset.is_some() && !is_follower;
-            ProducerStanding {
+            ProducerInLog {
                 is_ahead: !registration.is_closed() && (producer.epoch > epoch || is_open),
                 abort: aborts(state).find(|it| it.producer_id == id),
             }
@@ -74,9 +74,9 @@ mod tests {
     async fn a_busy_partition_does_not_pass_for_one_that_has_lost_nothing() {
         let node = TestNode::with_topic(&[]);
         let (partition, now) = (node.partition(0), node.env.clock.now());
-        let standing = || partition.standing_of(ProducerId(1), ProducerEpoch(0), now);
-        assert!(standing().is_some_and(|it| !it.is_ahead));
+        let in_log = || partition.find_producer(ProducerId(1), ProducerEpoch(0), now);
+        assert!(in_log().is_some_and(|it| !it.is_ahead));
         let _slow_write = lock(&partition.state);
-        assert!(standing().is_none());
+        assert!(in_log().is_none());
     }
 }

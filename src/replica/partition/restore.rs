@@ -39,7 +39,7 @@ impl Partition {
             if state.log_mut().is_some_and(|log| log.advance_start_offset(offset).unwrap_or(false))
             {
                 state.set_high_watermark(high_watermark);
-                state.waiters_mut().wake_all(wakeups);
+                state.waiters.wake_all(wakeups);
             }
         });
     }

@@ -25,7 +25,7 @@ impl ReplicaSnapshot {
             is_damaged: state.damaged_from().is_some(),
             leader_epoch: role.leader_epoch,
             partition_epoch: role.partition.partition_epoch,
-            resignation_count: state.resignation_count(),
+            resignation_count: state.resignation_count,
             start_offset: log.start_offset(),
             high_watermark: state.high_watermark(),
             end_offset: log.end_offset(),

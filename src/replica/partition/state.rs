@@ -150,10 +150,6 @@ impl PartitionState {
         matches!(self.slot, LogSlot::Online(_) | LogSlot::Frozen(_) | LogSlot::DirFailed { .. })
     }
 
-    pub fn resignation_count(&self) -> u32 {
-        self.resignation_count
-    }
-
     /// Starts a leader's epoch at the log's end.
     pub fn begin_epoch(&mut self) {
         let (Some(leader), Some(log)) = (self.duty.leader_mut(), self.slot.log_mut()) else {
@@ -412,10 +408,6 @@ impl PartitionState {
     /// epochs above the high watermark may have been committed by an earlier leader.
     pub fn isr_entry_offset(&self) -> Offset {
         self.high_watermark.max(self.duty.leader().map_or(0, |it| it.epoch_start_offset))
-    }
-
-    pub fn waiters_mut(&mut self) -> &mut Waiters {
-        &mut self.waiters
     }
 
     #[inline]

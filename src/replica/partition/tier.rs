@@ -219,7 +219,7 @@ impl Partition {
         term: Term,
         inspect: impl FnOnce(&Log, &ReplicaFacts) -> R,
     ) -> Option<R> {
-        let config = self.config();
+        let (config, _call) = (self.config(), self.disk().begin_long_call());
         self.with_state(|state, _| {
             term_of(state, &config).filter(|it| *it == term)?;
             let high_watermark = state.high_watermark();
@@ -357,7 +357,7 @@ impl Partition {
     /// Has the waiting fetches look again, because a download has ended.
     pub(crate) fn wake_readers(self: &Arc<Self>) {
         self.change_state(|_, state, wakeups| {
-            state.waiters_mut().wake_all(wakeups);
+            state.waiters.wake_all(wakeups);
             if let Some(tickets) = &mut state.tickets {
                 tickets.take_of_consumers().give_back();
             }

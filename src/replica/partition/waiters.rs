@@ -113,7 +113,7 @@ impl WaiterRegistration {
         condition: WaitCondition,
         notify: Arc<Notify>,
     ) -> Self {
-        let key = state.waiters_mut().add(condition, notify);
+        let key = state.waiters.add(condition, notify);
         Self { partition: partition.clone(), key }
     }
 
@@ -126,8 +126,8 @@ impl Drop for WaiterRegistration {
     fn drop(&mut self) {
         let key = self.key;
         match self.partition.disk().is_slow() {
-            true => self.partition.change_state(move |_, state, _| state.waiters_mut().remove(key)),
-            false => self.partition.with_state(|state, _| state.waiters_mut().remove(key)),
+            true => self.partition.change_state(move |_, state, _| state.waiters.remove(key)),
+            false => self.partition.with_state(|state, _| state.waiters.remove(key)),
         }
     }
 }

@@ -4,12 +4,13 @@
 //! As between replicas, two records are the same if they have the same offset and leader epoch. If they
 //! differ, the bucket wins against a newly elected replica, and nobody wins against a leader.
 
-use super::job::{history_of, local_base};
 use crate::partition::{ReplicaFacts, Truncation};
-use ottla_base::common::{LeaderEpoch, Offset};
+use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use ottla_config::BucketMode;
 use ottla_remote::Manifest;
-use ottla_storage::{CompactedAgainst, Completeness, History, Log, LogCopy, SourceOffsets};
+use ottla_storage::{
+    CompactedAgainst, Completeness, History, LocalBase, Log, LogCopy, SourceOffsets,
+};
 
 /// Why a replica looks at the bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -314,4 +315,18 @@ fn deleted_end(log: &Log, manifest: &Manifest) -> Offset {
     let has_diverged =
         log.last_epoch().is_some() && common_end < log.end_offset().min(manifest.end_offset);
     if has_diverged { start_offset.min(common_end) } else { start_offset }
+}
+
+pub(super) fn history_of(manifest: &Manifest) -> History {
+    let Manifest { start_offset, end_offset, .. } = *manifest;
+    History { start_offset, end_offset, newest_ms: manifest.newest_ms() }
+}
+
+/// What a log needs in order to begin after this part of the bucket's records.
+pub(super) fn local_base(manifest: &Manifest, history: History) -> LocalBase {
+    let open = manifest.open_txns().iter().filter(|_| history.end_offset == manifest.end_offset);
+    let open = open.map(|it| {
+        (ProducerId(it.producer_id), ProducerEpoch(it.producer_epoch as i16), it.first_offset)
+    });
+    LocalBase::of_bucket(history, manifest.epochs(), open)
 }

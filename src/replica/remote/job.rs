@@ -4,18 +4,18 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::compare::{Conflict, Lookups, Purpose, Step, compare, contradicts};
+use super::compare::{Conflict, Lookups, Purpose, Step, compare, contradicts, history_of};
 use super::older_disks::has_deleted_records;
 use super::{RemoteLog, RemoteStorage, TierError};
 use crate::log_dirs::DeletedFiles;
 use crate::partition::{
-    BucketDuty, FlushScope, ReplicaFacts, TierStatus, UploadPressure, UploadTerms,
+    BucketDuty, FlushScope, Partition, ReplicaFacts, TierStatus, UploadPressure, UploadTerms,
 };
-use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, RetryBackoff};
+use ottla_base::common::{LeaderEpoch, Offset, RetryBackoff};
 use ottla_base::reached;
 use ottla_config::BucketMode;
 use ottla_remote::{Cleanup, Manifest, ManifestChange, Stamp};
-use ottla_storage::{DeletedSegments, DiskError, History, LocalBase, Log};
+use ottla_storage::{DeletedSegments, DiskError, Log};
 
 const FLUSH_WAIT_MAX: Duration = Duration::from_secs(10);
 const FLUSH_POLL_MAX: Duration = Duration::from_millis(100);
@@ -55,20 +55,6 @@ pub(super) struct Job<'a> {
     pub urgency: Urgency,
 }
 
-pub(super) fn history_of(manifest: &Manifest) -> History {
-    let Manifest { start_offset, end_offset, .. } = *manifest;
-    History { start_offset, end_offset, newest_ms: manifest.newest_ms() }
-}
-
-/// What a log needs in order to begin after this part of the bucket's records.
-pub(super) fn local_base(manifest: &Manifest, history: History) -> LocalBase {
-    let open = manifest.open_txns().iter().filter(|_| history.end_offset == manifest.end_offset);
-    let open = open.map(|it| {
-        (ProducerId(it.producer_id), ProducerEpoch(it.producer_epoch as i16), it.first_offset)
-    });
-    LocalBase::of_bucket(history, manifest.epochs(), open)
-}
-
 impl Job<'_> {
     pub async fn run(self) -> Result<JobProgress, TierError> {
         let Self { storage, log, .. } = self;
@@ -105,10 +91,7 @@ impl Job<'_> {
                     self.cut_bucket(&mut change, start_offset..end_offset, cut_epoch).await?;
                 }
                 Step::RaiseLogStart(offset) => {
-                    // The offset is within the log, so this cannot fail.
-                    storage
-                        .with_log(log, move |log, _| Ok(log.advance_start_offset(offset).is_ok()))
-                        .await?;
+                    self.in_term(move |log| log.raise_start_offset(offset)).await?;
                 }
                 Step::Agree => return self.upload(change).await,
                 Step::TakeOver(takeover) => return self.take_over(change, takeover).await,
@@ -177,7 +160,7 @@ impl Job<'_> {
         // A power loss must not leave the bucket's start beyond the log.
         self.flush(move |log| log.durable_until() >= kept.start).await?;
         change.raise_start(kept.start).await?;
-        let _memory = storage.upload_memory.acquire_many(storage.chunk_bytes as u32).await;
+        let _memory = storage.reserve_memory(storage.chunk_bytes).await;
         change.cut(kept.end).await?;
         change.note_cut(cut_epoch);
         // In any case, this keeps an earlier leader from adding what is cut.
@@ -189,16 +172,30 @@ impl Job<'_> {
         Ok(())
     }
 
-    /// Runs [`crate::partition::Partition::inspect`] on the blocking pool.
+    /// Runs `step` on the blocking pool, since it takes the partition's lock.
+    pub(super) fn with_partition<R: Send + 'static>(
+        &self,
+        step: impl FnOnce(&Partition) -> Result<R, DiskError> + Send + 'static,
+    ) -> impl Future<Output = Result<R, TierError>> {
+        let partition = self.log.partition.clone();
+        self.storage.on_disk(partition.dir_index(), move || step(&partition))
+    }
+
+    /// Like [`RemoteStorage::with_log`], for a `step` that cannot fail.
+    pub(super) fn in_term<R: Send + 'static>(
+        &self,
+        step: impl FnOnce(&mut Log) -> R + Send + 'static,
+    ) -> impl Future<Output = Result<R, TierError>> {
+        self.storage.with_log(self.log, move |log, _| Ok(step(log)))
+    }
+
+    /// Runs [`Partition::inspect`] on the blocking pool.
     pub(super) async fn inspect<R: Send + 'static>(
         &self,
         inspect: impl FnOnce(&Log, &ReplicaFacts) -> Result<R, DiskError> + Send + 'static,
     ) -> Result<R, TierError> {
-        let (partition, term) = (self.log.partition.clone(), self.log.term);
-        let result = self.storage.on_disk(partition.dir_index(), move || {
-            let _call = partition.disk().begin_long_call();
-            partition.inspect(term, inspect).transpose()
-        });
+        let term = self.log.term;
+        let result = self.with_partition(move |it| it.inspect(term, inspect).transpose());
         result.await?.ok_or(TierError::Postponed)
     }
 
@@ -215,10 +212,9 @@ impl Job<'_> {
             ..Lookups::default()
         };
         let bucket_end = manifest.end_offset;
-        let is_beyond_bucket = move |log: &mut Log, _| {
-            Ok(log.has_evicted_records() && log.local_start_offset() > bucket_end)
-        };
-        if purpose == Purpose::Upload && storage.with_log(log, is_beyond_bucket).await? {
+        let is_beyond_bucket =
+            move |log: &mut Log| log.has_evicted_records() && log.local_start_offset() > bucket_end;
+        if purpose == Purpose::Upload && self.in_term(is_beyond_bucket).await? {
             lookups.has_later_objects = log.folder.has_later_objects(manifest).await?;
         }
         let (manifest, now_ms) = (manifest.clone(), storage.env.clock.wall_ms());
@@ -246,10 +242,8 @@ impl Job<'_> {
     }
 
     pub(super) async fn status(&self) -> Result<TierStatus, TierError> {
-        let (partition, term) = (self.log.partition.clone(), self.log.term);
-        let terms = self.storage.upload_terms(self.urgency);
-        let status =
-            self.storage.on_disk(partition.dir_index(), move || partition.tier_status(term, terms));
+        let (term, terms) = (self.log.term, self.storage.upload_terms(self.urgency));
+        let status = self.with_partition(move |it| it.tier_status(term, terms));
         status.await?.ok_or(TierError::Postponed)
     }
 
@@ -261,8 +255,7 @@ impl Job<'_> {
         let adoption = self.storage.with_log(self.log, move |log, stable_offset| {
             // An empty manifest may be left from an earlier time of tiering.
             let limit = if manifest.is_empty() { log.local_start_offset() } else { stable_offset };
-            // The offset is within the log, so this cannot fail.
-            let _ = log.advance_start_offset(manifest.start_offset.min(limit));
+            log.raise_start_offset(manifest.start_offset.min(limit));
             if is_enabled {
                 log.adopt_history(history_of(&manifest), manifest.epochs())
             } else {
@@ -280,7 +273,7 @@ impl Job<'_> {
         let Self { storage, log, .. } = self;
         let (clock, mut backoff) = (&storage.env.clock, RetryBackoff::default());
         let mut deadline = None;
-        while !storage.with_log(log, move |log, _| Ok(is_flushed(log))).await? {
+        while !self.in_term(move |log| is_flushed(log)).await? {
             let deadline = deadline.get_or_insert_with(|| {
                 storage.log_dirs.schedule_flush(&log.partition, FlushScope::WriteBehind);
                 clock.deadline_in(FLUSH_WAIT_MAX)

@@ -46,7 +46,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio_util::sync::CancellationToken;
 
 use self::cache::ChunkCache;
@@ -100,7 +100,7 @@ enum TierError {
     #[error("the bucket's records end at offset {bucket_end}, and this replica {problem}")]
     Disagreement { bucket_end: Offset, problem: &'static str },
     #[error(
-        "the disk has records that the regained bucket has deleted or replaced, and goes on with them. The \
+        "the disk has records that the bucket has deleted or replaced, and goes on with them. The \
          bucket keeps its own, and gets no new ones. To give up the disk's instead, restore again with \
          ottla.remote.restore.discard.local.records=true"
     )]
@@ -271,6 +271,12 @@ impl RemoteStorage {
         let keys = &self.config.load_full().remote;
         let own = (log.generation > 0).then_some(Moment::Generation(log.generation));
         log.folder.manifest_at(if keys.read_only { keys.moment() } else { own }).await
+    }
+
+    /// Waits for the memory of an object. One that is larger than a chunk counts as a chunk.
+    async fn reserve_memory(&self, size_bytes: usize) -> SemaphorePermit<'_> {
+        let permit = self.upload_memory.acquire_many(size_bytes.min(self.chunk_bytes) as u32);
+        permit.await.expect("nobody closes the semaphore")
     }
 
     /// Runs `work` until it is done or the broker stops.

@@ -117,14 +117,8 @@ impl RemoteStorage {
         }
         let deadline = self.env.clock.deadline_in(ABANDON_TIME);
         let loading = Box::pin(self.load_patiently(&log, offset, i64::MIN));
-        self.env
-            .clock
-            .timeout_at(deadline, loading)
-            .await
-            .transpose()?
-            .flatten()
-            .filter(|chunk| !lacks_outcomes(&log, chunk))
-            .ok_or_else(unavailable)
+        let chunk = self.env.clock.timeout_at(deadline, loading).await.transpose()?.flatten();
+        chunk.filter(|chunk| !lacks_outcomes(&log, chunk)).ok_or_else(unavailable)
     }
 
     /// Notes a read of `chunk` from `offset` on.
@@ -245,7 +239,7 @@ impl RemoteStorage {
             if offset < manifest.start_offset {
                 // The reader learns from the log's start that retention was faster.
                 let start = manifest.start_offset.min(local_start);
-                log.partition.in_term(log.term, |log, _| log.advance_start_offset(start).is_ok());
+                log.partition.in_term(log.term, |log, _| log.raise_start_offset(start));
             }
             let chunk = match log.folder.find_chunk(&manifest, offset, timestamp).await {
                 // A lost page stands for its chunks, and its download fails in the same way.

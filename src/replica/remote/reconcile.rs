@@ -6,14 +6,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::sync::SemaphorePermit;
 
 use super::TierError;
-use super::compare::{Purpose, Step, Takeover, inexact_epoch_start};
-use super::job::{Job, JobProgress, local_base};
+use super::compare::{Purpose, Step, Takeover, inexact_epoch_start, local_base};
+use super::job::{Job, JobProgress};
 use super::stand_in::{LOSS_PAUSES, is_lost_object};
 use super::upload::CHUNKS_PER_SWAP_MAX;
-use crate::partition::{FetchPosition, LeaderRecords, Truncation};
+use crate::partition::{FetchPosition, LeaderRecords, Partition, Truncation};
 use crate::replication::PendingTruncation;
 use ottla_base::common::{Offset, ProducerId};
 use ottla_base::reached;
@@ -42,13 +41,12 @@ impl Job<'_> {
         mut change: ManifestChange<'_>,
         takeover: Takeover,
     ) -> Result<JobProgress, TierError> {
-        let Self { storage, log, .. } = self;
-        let partition = log.partition.clone();
+        let log = self.log;
         // The mark of damage must outlast a crash, or half a download would pass for a whole log.
-        storage.on_disk(partition.dir_index(), move || partition.store_state()).await?;
+        self.with_partition(Partition::store_state).await?;
         // A live transaction stays as open as it would without the bucket. The log gets no other open
         // one, which may have been aborted since and would end with its producer's next commit.
-        let live = storage.with_log(log, |log, _| Ok(live_txns(log))).await?;
+        let live = self.in_term(|log| live_txns(log)).await?;
         change.note_whole_txns(|txn| {
             let is_live = live.get(&ProducerId(txn.producer_id)) == Some(&txn.first_offset);
             txn.is_whole || (txn.is_undecided && is_live)
@@ -104,7 +102,7 @@ impl Job<'_> {
             }
             result => result?,
         }
-        if self.storage.with_log(self.log, |log, _| Ok(log.is_incomplete())).await? {
+        if self.in_term(|log| log.is_incomplete()).await? {
             tracing::warn!(
                 partition = %self.log.partition.name(), end_offset,
                 "a compacted log lacks records that had displaced earlier ones; keys that were written \
@@ -112,7 +110,7 @@ impl Job<'_> {
             );
             change.note_lost_records();
         }
-        let live = self.storage.with_log(self.log, |log, _| Ok(live_txns(log))).await?;
+        let live = self.in_term(|log| live_txns(log)).await?;
         reached!("hole beside an open transaction", !live.is_empty());
         // The marker of the producer's earlier transaction may have been in the hole.
         change.note_whole_txns(|txn| {
@@ -142,11 +140,12 @@ impl Job<'_> {
             self.cut(truncation).await?;
         }
         if self.log.mode().is_tiered() {
-            self.skip_to(history, manifest).await?;
+            self.cut(Truncation::Skip(local_base(manifest, history))).await?;
             return self.lead_at_end(manifest).await;
         }
         if self.position().await?.end_offset < history.start_offset {
-            self.skip_to(History { end_offset: history.start_offset, ..history }, manifest).await?;
+            let deleted = History { end_offset: history.start_offset, ..history };
+            self.cut(Truncation::Skip(local_base(manifest, deleted))).await?;
         }
         self.download(manifest).await
     }
@@ -180,26 +179,16 @@ impl Job<'_> {
         if is_done { Ok(()) } else { Err(TierError::Postponed) }
     }
 
-    async fn skip_to(&self, history: History, manifest: &Manifest) -> Result<(), TierError> {
-        let base = local_base(manifest, history);
-        self.cut(Truncation::Skip(base)).await
-    }
-
     /// Other partitions have their turn after a few chunks.
     async fn download(&self, manifest: &Manifest) -> Result<JobProgress, TierError> {
-        let Self { storage, log, .. } = self;
         let purged_below = manifest.compaction.purged_below;
         // After a cut this fails, because the term is over. The next job goes on.
-        let preparation = storage.with_log(log, move |log, _| {
-            log.set_purged_below(log.purged_below().max(purged_below));
-            Ok(())
-        });
-        preparation.await?;
+        self.in_term(move |log| log.set_purged_below(log.purged_below().max(purged_below))).await?;
         let mut pauses = &LOSS_PAUSES[..];
         for _ in 0..CHUNKS_PER_SWAP_MAX {
             let offset = self.position().await?.end_offset;
             let attempt = || self.download_chunk(manifest, offset);
-            match retry(&storage.env.clock, pauses, is_lost_object, attempt).await {
+            match retry(&self.storage.env.clock, pauses, is_lost_object, attempt).await {
                 Err(loss) if is_lost_object(&loss) => {
                     self.stand_in_for_chunk(manifest, loss).await?;
                     // A run of lost chunks is waited for only once.
@@ -221,30 +210,19 @@ impl Job<'_> {
         Ok(JobProgress::More)
     }
 
+    /// A chunk counts as lost only while the bucket has `manifest`.
     async fn download_chunk(&self, manifest: &Manifest, offset: Offset) -> Result<(), TierError> {
-        let Some((chunk, _memory)) = self.read_current_chunk(manifest, offset).await? else {
-            return Ok(());
-        };
+        let Self { storage, log, .. } = self;
+        let read = storage.read_chunk(&log.partition, &log.folder, manifest, offset).await;
+        // A directory that is not mounted lacks the manifest too.
+        if read.as_ref().is_err_and(is_lost_object)
+            && !storage.read_manifest(log).await.is_ok_and(|it| it.version == manifest.version)
+        {
+            return Err(TierError::Postponed);
+        }
+        let Some((chunk, _memory)) = read? else { return Ok(()) };
         self.append(chunk.batches.clone(), manifest).await?;
         self.store_start_within(&chunk, offset).await
-    }
-
-    /// Like [`Self::read_chunk`], but the chunk counts as lost only while the bucket has `manifest`.
-    pub(super) async fn read_current_chunk(
-        &self,
-        manifest: &Manifest,
-        offset: Offset,
-    ) -> Result<Option<(Chunk, SemaphorePermit<'_>)>, TierError> {
-        match self.read_chunk(manifest, offset).await {
-            // A directory that is not mounted lacks the manifest too.
-            Err(loss) if is_lost_object(&loss) => {
-                match self.storage.read_manifest(self.log).await {
-                    Ok(found) if found.version == manifest.version => Err(loss),
-                    _ => Err(TierError::Postponed),
-                }
-            }
-            result => result,
-        }
     }
 
     /// An empty log that started at `offset` inside a batch has taken all of it. Only the checkpoint
@@ -254,30 +232,10 @@ impl Job<'_> {
         if headers.find(|it| it.next_offset() > offset).is_none_or(|it| it.base_offset >= offset) {
             return Ok(());
         }
-        let (log_dirs, dir_index) = (self.storage.log_dirs.clone(), self.log.partition.dir_index());
+        let log_dirs = self.storage.log_dirs.clone();
         let storing =
-            self.storage.on_disk(dir_index, move || Ok(log_dirs.write_checkpoints_in(dir_index)));
+            self.with_partition(move |it| Ok(log_dirs.write_checkpoints_in(it.dir_index())));
         if storing.await? { Ok(()) } else { Err(TierError::Postponed) }
-    }
-
-    /// The first chunk that ends after `offset`, and the memory that it takes.
-    pub(super) async fn read_chunk(
-        &self,
-        manifest: &Manifest,
-        offset: Offset,
-    ) -> Result<Option<(Chunk, SemaphorePermit<'_>)>, TierError> {
-        let Self { storage, log, .. } = self;
-        let Some(entry) = log.folder.find_chunk(manifest, offset, i64::MIN).await? else {
-            return Ok(None);
-        };
-        let size_bytes = storage.chunk_bytes.min(entry.size_bytes as usize);
-        let memory = storage.upload_memory.acquire_many(size_bytes as u32).await;
-        let chunk = log.folder.read(manifest, &entry).await?;
-        storage.count(&log.partition, |counts| {
-            counts.fetch_requests += 1;
-            counts.fetch_bytes += entry.size_bytes;
-        });
-        Ok(Some((chunk, memory.expect("nobody closes the semaphore"))))
     }
 
     /// Leads with a log that has reached the end of the bucket.
@@ -290,7 +248,7 @@ impl Job<'_> {
             self.append(manifest.abort_markers(self.log.term.leader_epoch, now_ms), manifest)
                 .await?;
         }
-        self.lead_when_flushed(manifest.end_offset).await
+        self.lead(manifest.end_offset).await
     }
 
     pub(super) async fn append(
@@ -313,10 +271,9 @@ impl Job<'_> {
         gaps: SourceGaps,
     ) -> Result<(), TierError> {
         let Self { storage, log, .. } = self;
-        let (partition, now_ms) = (log.partition.clone(), storage.env.clock.wall_ms());
-        let position = self.position().await?;
+        let (position, now_ms) = (self.position().await?, storage.env.clock.wall_ms());
         let high_watermark = gaps.compacted_against.until;
-        let appending = storage.on_disk(partition.dir_index(), move || {
+        let appending = self.with_partition(move |partition| {
             let records = LeaderRecords { batches: &batches, high_watermark, start_offset, gaps };
             partition.append_replicated(position, &records, now_ms)
         });
@@ -326,28 +283,17 @@ impl Job<'_> {
         Ok(())
     }
 
-    pub(super) async fn lead_when_flushed(
-        &self,
-        bucket_end: Offset,
-    ) -> Result<JobProgress, TierError> {
-        self.flush(move |log| log.durable_until() >= bucket_end).await?;
-        self.lead(bucket_end).await
-    }
-
     pub(super) async fn position(&self) -> Result<FetchPosition, TierError> {
-        let (partition, epoch) = (self.log.partition.clone(), self.log.term.leader_epoch);
-        let position = self
-            .storage
-            .on_disk(partition.dir_index(), move || Ok(partition.reconciling_position(epoch)));
+        let epoch = self.log.term.leader_epoch;
+        let position = self.with_partition(move |it| Ok(it.reconciling_position(epoch)));
         position.await?.ok_or(TierError::Postponed)
     }
 
+    /// Leads, once the log has flushed the records below `bucket_end`.
     pub(super) async fn lead(&self, bucket_end: Offset) -> Result<JobProgress, TierError> {
-        let (partition, epoch) = (self.log.partition.clone(), self.log.term.leader_epoch);
-        if self.position().await?.end_offset < bucket_end {
-            return Err(TierError::Postponed);
-        }
-        let leading = self.storage.on_disk(partition.dir_index(), move || {
+        self.flush(move |log| log.durable_until() >= bucket_end).await?;
+        let epoch = self.position().await?.leader_epoch;
+        let leading = self.with_partition(move |partition| {
             partition.lead_after_reconciling(epoch, bucket_end);
             partition.store_state()
         });

@@ -1,5 +1,7 @@
 //! The bucket as the last source for the repair of a segment.
 
+use tokio::sync::SemaphorePermit;
+
 use super::stand_in::is_lost_object;
 use super::{RemoteStorage, TierError};
 use crate::partition::Partition;
@@ -7,6 +9,7 @@ use crate::repair::ReplicaRecords;
 use ottla_base::common::Offset;
 use ottla_base::reached;
 use ottla_protocol::batch::batches;
+use ottla_remote::{Chunk, Manifest, PartitionFolder};
 
 impl RemoteStorage {
     /// Answers as another replica would, with the rest of the chunk that has `offset`.
@@ -31,12 +34,10 @@ impl RemoteStorage {
         self.ownership.check().await?;
         let folder = self.bucket.partition(partition.folder_id, partition.index);
         let manifest = folder.manifest().await?;
-        let Some(entry) = folder.find_chunk(&manifest, offset, i64::MIN).await? else {
+        let chunk = self.read_chunk(partition, &folder, &manifest, offset).await?;
+        let Some((Chunk { batches: chunk, .. }, _memory)) = chunk else {
             return Ok(ReplicaRecords::default());
         };
-        let size_bytes = self.chunk_bytes.min(entry.size_bytes as usize);
-        let _memory = self.upload_memory.acquire_many(size_bytes as u32).await;
-        let chunk = folder.read(&manifest, &entry).await?.batches;
         reached!("read of the bucket for a repair");
         let earlier = batches(&chunk).flatten().take_while(|(it, _)| it.last_offset() < offset);
         let earlier_bytes: usize = earlier.map(|(_, batch)| batch.len()).sum();
@@ -46,5 +47,25 @@ impl RemoteStorage {
             purged_below: manifest.compaction.purged_below,
             start_offset: manifest.start_offset,
         })
+    }
+
+    /// The first chunk that ends after `offset`, and the memory that it takes.
+    pub(super) async fn read_chunk(
+        &self,
+        partition: &Partition,
+        folder: &PartitionFolder,
+        manifest: &Manifest,
+        offset: Offset,
+    ) -> Result<Option<(Chunk, SemaphorePermit<'_>)>, TierError> {
+        let Some(entry) = folder.find_chunk(manifest, offset, i64::MIN).await? else {
+            return Ok(None);
+        };
+        let memory = self.reserve_memory(entry.size_bytes as usize).await;
+        let chunk = folder.read(manifest, &entry).await?;
+        self.count(partition, |counts| {
+            counts.fetch_requests += 1;
+            counts.fetch_bytes += entry.size_bytes;
+        });
+        Ok(Some((chunk, memory)))
     }
 }

@@ -191,7 +191,7 @@ impl RemoteStorage {
             partition.lead_after_reconciling(term.leader_epoch, 0);
         }
         if config.gives_up_evicted_records() {
-            partition.in_term(term, |log, _| log.advance_start_offset(log.local_start_offset()));
+            partition.in_term(term, |log, _| log.raise_start_offset(log.local_start_offset()));
         }
         let Some(status) = partition.tier_status(term, self.upload_terms(urgency))? else {
             return Ok(false);
@@ -321,6 +321,17 @@ impl RemoteStorage {
         }
         let partition = log.partition.name();
         match (log.term.duty, error) {
+            (BucketDuty::Reconcile, _)
+                if log.mode() == BucketMode::Backup && !log.partition.is_behind_restore() =>
+            {
+                tracing::error!(
+                    %partition, %error,
+                    "a replica that may lack records does not lead before it has seen the bucket. To go on \
+                     without the backup, and lose what only that has, run: ottla tools configs --bootstrap-server \
+                     HOST:PORT --alter --topic {} --add-config remote.log.copy.disable=true",
+                    log.partition.topic
+                )
+            }
             (BucketDuty::Reconcile, _) => {
                 tracing::error!(%partition, %error, "a replica that may lack records does not lead before it has seen the bucket")
             }

@@ -58,11 +58,8 @@ impl RemoteStorage {
             let log = self.log_in(partition, term);
             let _turn = log.turn.lock().await;
             let _permit = self.job_permits.acquire().await;
-            match Box::pin(
-                Job { storage: self, log: &log, urgency: Urgency::Shutdown(epoch) }.run(),
-            )
-            .await
-            {
+            let job = Job { storage: self, log: &log, urgency: Urgency::Shutdown(epoch) };
+            match Box::pin(job.run()).await {
                 Ok(JobProgress::More) => {}
                 Ok(JobProgress::Done) | Err(TierError::Remote(RemoteError::Fenced)) => break,
                 Err(error) => return Err(error),

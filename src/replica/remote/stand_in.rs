@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::TierError;
 use super::job::{Job, JobProgress};
+use super::{RemoteLog, TierError};
 use ottla_base::common::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TxnEnd};
 use ottla_base::reached;
 use ottla_protocol::batch::{BatchBuilder, BatchHeader, build_empty_batch};
@@ -36,18 +36,13 @@ pub(super) fn empty_batch(manifest: &Manifest, offset: Offset, now_ms: i64) -> B
 
 impl Job<'_> {
     pub(super) async fn is_restoring(&self) -> Result<bool, TierError> {
-        let partition = self.log.partition.clone();
-        self.storage.on_disk(partition.dir_index(), move || Ok(partition.is_restoring())).await
+        self.with_partition(|it| Ok(it.is_restoring())).await
     }
 
     /// Ends a download whose topic or folder has left the bucket.
     pub(super) async fn take_back_own_records(&self) -> Result<JobProgress, TierError> {
         let mut from = self.position().await?.end_offset;
-        let to = self
-            .storage
-            .with_log(self.log, |log, _| Ok(log.unreturned_end()))
-            .await?
-            .unwrap_or(from);
+        let to = self.in_term(|log| log.unreturned_end()).await?.unwrap_or(from);
         let partition = self.log.partition.name();
         tracing::warn!(
             %partition, from, to,
@@ -62,7 +57,7 @@ impl Job<'_> {
                 .await?;
             match self.position().await?.end_offset {
                 end if end > from => from = end,
-                end => return self.lead_when_flushed(end).await,
+                end => return self.lead(end).await,
             }
         }
     }
@@ -75,8 +70,7 @@ impl Job<'_> {
         loss: TierError,
     ) -> Result<(), TierError> {
         let Self { storage, log, .. } = self;
-        let has_own_records =
-            storage.with_log(log, |log, _| Ok(log.unreturned_end().is_some())).await?;
+        let has_own_records = self.in_term(|log| log.unreturned_end().is_some()).await?;
         let keys = &storage.config.load_full().remote;
         let mut from = self.position().await?.end_offset;
         let to = log.folder.known_chunk(manifest, from).ok_or(TierError::Postponed)?.0.end_offset;
@@ -92,7 +86,13 @@ impl Job<'_> {
              there are lost, and keys that they had deleted may return"
         );
         while from < to {
-            let mut batches = self.read_own_batches(manifest, from..to).await?;
+            let known = manifest.clone();
+            let reading = storage.with_log(log, move |log, _| {
+                log.read_cut_records(from..to, |it| {
+                    epoch_at(&known, it.base_offset) == it.leader_epoch
+                })
+            });
+            let mut batches = Bytes::from(reading.await?);
             if batches.is_empty() {
                 batches = self.bridge_gap(manifest, from..to).await?;
             }
@@ -105,20 +105,6 @@ impl Job<'_> {
         Ok(())
     }
 
-    async fn read_own_batches(
-        &self,
-        manifest: &Manifest,
-        offsets: Range<Offset>,
-    ) -> Result<Bytes, TierError> {
-        let manifest = manifest.clone();
-        let reading = self.storage.with_log(self.log, move |log, _| {
-            log.read_cut_records(offsets, |it| {
-                epoch_at(&manifest, it.base_offset) == it.leader_epoch
-            })
-        });
-        Ok(reading.await?.into())
-    }
-
     /// Batches that end with `gap`. The markers of the open transactions may have been there, and one
     /// too many does no harm if it has the right outcome.
     async fn bridge_gap(
@@ -126,8 +112,8 @@ impl Job<'_> {
         manifest: &Manifest,
         gap: Range<Offset>,
     ) -> Result<Bytes, TierError> {
-        let open = self.storage.with_log(self.log, |log, _| {
-            Ok(Vec::from_iter(log.producers().with_open_txns().map(|(id, it)| (id, it.clone()))))
+        let open = self.in_term(|log| {
+            Vec::from_iter(log.producers().with_open_txns().map(|(id, it)| (id, it.clone())))
         });
         let now_ms = self.storage.env.clock.wall_ms();
         let mut free = gap.clone();
@@ -137,10 +123,8 @@ impl Job<'_> {
             if manifest.is_txn_open(producer_id, first_offset) {
                 continue;
             }
-            let commit = match self
-                .is_committed(manifest, producer_id, first_offset..gap.start)
-                .await?
-            {
+            let outcome = self.is_committed(manifest, producer_id, first_offset..gap.start);
+            let commit = match outcome.await? {
                 Some(commit) => commit,
                 None if self.may_go_on(producer_id, producer.epoch, gap.end).await? => continue,
                 None => {
@@ -175,9 +159,10 @@ impl Job<'_> {
         producer_id: ProducerId,
         offsets: Range<Offset>,
     ) -> Result<Option<bool>, TierError> {
+        let RemoteLog { partition, folder, .. } = self.log;
         let mut offset = offsets.start.max(manifest.start_offset);
         while offset < offsets.end {
-            match self.read_chunk(manifest, offset).await {
+            match self.storage.read_chunk(partition, folder, manifest, offset).await {
                 Err(error) if is_lost_object(&error) => {}
                 result => {
                     let Some((chunk, _memory)) = result? else { break };
@@ -188,11 +173,7 @@ impl Job<'_> {
                     ));
                 }
             }
-            offset = self
-                .log
-                .folder
-                .known_chunk(manifest, offset)
-                .map_or(offsets.end, |it| it.0.end_offset);
+            offset = folder.known_chunk(manifest, offset).map_or(offsets.end, |it| it.0.end_offset);
         }
         Ok(None)
     }

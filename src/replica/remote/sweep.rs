@@ -52,8 +52,7 @@ impl Job<'_> {
 
     async fn sweep(&self, change: &mut ManifestChange<'_>) -> Result<(), TierError> {
         let Self { storage, log, .. } = self;
-        let listing_bytes = change.listing_bytes().min(storage.chunk_bytes);
-        let memory = storage.upload_memory.acquire_many(listing_bytes as u32).await;
+        let memory = storage.reserve_memory(change.listing_bytes()).await;
         let sweep = change.sweep().await?;
         drop(memory);
         self.count_deletions(sweep.deleted_count);
@@ -117,11 +116,7 @@ impl Job<'_> {
             return Ok(false);
         }
         let size_bytes = entry.size_bytes as usize;
-        let _memory = self
-            .storage
-            .upload_memory
-            .acquire_many(size_bytes.min(self.storage.chunk_bytes) as u32)
-            .await;
+        let _memory = self.storage.reserve_memory(size_bytes).await;
         let (mut batches, mut aborted_txns, mut offset) =
             (BytesMut::new(), Vec::new(), entry.base_offset);
         // Another leader may have had other segments.
@@ -156,7 +151,7 @@ impl Job<'_> {
         status: TierStatus,
     ) -> Result<(), TierError> {
         let bucket_end = change.landed().end_offset;
-        let check = self.storage.with_log(self.log, |log, _| Ok(log.corrupt_segments().is_empty()));
+        let check = self.in_term(|log| log.corrupt_segments().is_empty());
         if status.uploadable_end < bucket_end || !check.await? {
             return Err(TierError::Postponed);
         }

@@ -181,7 +181,7 @@ impl Job<'_> {
         if until <= change.manifest().end_offset {
             return Ok(());
         }
-        let end_offset = self.storage.with_log(self.log, |log, _| Ok(log.end_offset())).await?;
+        let end_offset = self.in_term(|log| log.end_offset()).await?;
         self.flush(move |log| log.durable_until() >= end_offset).await
     }
 
@@ -192,10 +192,9 @@ impl Job<'_> {
     /// Raises the log's start past the evicted records that have expired. Housekeeping does the rest.
     async fn apply_retention(&self, manifest: &Manifest) -> Result<(), TierError> {
         let Self { storage, log, .. } = self;
-        let (partition, bucket_end) = (log.partition.clone(), manifest.end_offset);
-        let check =
-            storage.on_disk(partition.dir_index(), move || Ok(partition.take_retention_check()));
+        let check = self.with_partition(|it| Ok(it.take_retention_check()));
         let Some((retention, expiry_ms)) = check.await? else { return Ok(()) };
+        let bucket_end = manifest.end_offset;
         let pending_bytes = storage.with_log(log, move |log, _| log.bytes_from(bucket_end)).await?;
         let size_bytes = manifest.size_bytes().saturating_add(pending_bytes);
         let expiry = Expiry {
@@ -209,12 +208,7 @@ impl Job<'_> {
             },
         };
         let until = log.folder.expired_until(manifest, expiry).await?;
-        let raising = storage.with_log(log, move |log, _| {
-            // The offset is within the log, so this cannot fail.
-            let _ = log.advance_start_offset(until.min(log.local_start_offset()));
-            Ok(())
-        });
-        raising.await
+        self.in_term(move |log| log.raise_start_offset(until.min(log.local_start_offset()))).await
     }
 
     pub(super) async fn upload_chunk(
@@ -240,7 +234,7 @@ impl Job<'_> {
         let pending_bytes =
             storage.with_log(log, move |log, _| log.bytes_from(base_offset)).await?;
         let bytes_max = storage.chunk_bytes.min(pending_bytes as usize);
-        let _memory = storage.upload_memory.acquire_many(bytes_max as u32).await;
+        let _memory = storage.reserve_memory(bytes_max).await;
         if !storage.copy_throttle.delay().is_zero() {
             return Ok(ChunkUpload::Throttled);
         }
@@ -286,9 +280,7 @@ impl Job<'_> {
         });
         let (plan, stable_offset) = plan.await?.ok_or(TierError::Postponed)?;
         let plan = plan.with_epoch_max(log.term.leader_epoch);
-        let reading =
-            storage.on_disk(log.partition.dir_index(), move || plan.read_checked(bytes_max));
-        let mut read = reading.await?;
+        let mut read = self.with_partition(move |_| plan.read_checked(bytes_max)).await?;
         // An election may still cut a later marker.
         read.aborted_txns.retain(|it| it.first_offset < stable_offset || it.last_offset < until);
         Ok((read, stable_offset))

@@ -12,7 +12,7 @@ use crate::error::{DiskError, IoContext};
 use crate::formats::file_names::{CLEANED_SUFFIX, FileKind};
 use crate::formats::txn_index::AbortedTxn;
 use crate::segments::sealed_segment::SealedSegment;
-use crate::segments::segment::{ActiveSegment, BatchBounds, SEGMENT_BYTES_MAX};
+use crate::segments::segment::{ActiveSegment, SEGMENT_BYTES_MAX};
 use crate::segments::segment_files::SegmentFiles;
 use crate::writing::log::LogDirContext;
 use ottla_base::common::Offset;
@@ -140,10 +140,7 @@ impl CleanerReader {
     }
 
     fn corruption_at(&self, position: u64, reason: String) -> DiskError {
-        let path = self.segment.path(FileKind::Log);
-        let error = DiskError::corrupt(&path, format!("byte {position}: {reason}"));
-        self.segment.report_corruption(&error);
-        error
+        self.segment.mark_corrupt(format!("byte {position}: {reason}"))
     }
 }
 
@@ -172,13 +169,9 @@ impl CleanedSegment {
         sources: &[Arc<SealedSegment>],
         now_ms: i64,
     ) -> Result<Self, DiskError> {
-        let dir = &view.dir;
-        let location = view.location.clone();
+        let (files, cache) = (view.dir.files.clone(), &view.dir.fd_cache);
         let base_offset = sources.first().map_or(0, |segment| segment.base_offset());
-        let files = dir.files.clone();
-        let cache = dir.fd_cache.clone();
-        let file =
-            SegmentFiles::with_suffix(files.clone(), location, base_offset, cache, CLEANED_SUFFIX);
+        let file = SegmentFiles::new(&files, &view.location, base_offset, cache, CLEANED_SUFFIX);
         // An earlier pass that failed may have left files under these names.
         file.remove()?;
         let path = file.path(FileKind::Log);
@@ -251,7 +244,7 @@ impl CleanedSegment {
             return Err(DiskError::corrupt(&path, "the cleaned data exceeds one segment"));
         }
         self.write_buffer.extend_from_slice(bytes);
-        self.segment.index_batch(&BatchBounds::from(header), bytes.len() as u32, interval_bytes);
+        self.segment.index_batch(header, interval_bytes);
         Ok(())
     }
 

@@ -50,8 +50,6 @@ pub struct CleanableRange {
     pub cleanable_bytes: u64,
     /// The time by which `max.compaction.lag.ms` has been exceeded.
     pub overdue_ms: i64,
-    /// The end of the previous pass lies outside the log, so cleaning restarts at the log start.
-    pub is_checkpoint_reset: bool,
     /// Some sealed segments are excluded because they have not been flushed yet.
     pub awaits_flush: bool,
     truncation_count: u32,
@@ -103,7 +101,6 @@ impl CleanView {
             clean_bytes: sizes(&self.sealed[..clean]),
             cleanable_bytes: sizes(cleanable),
             overdue_ms: overdue_ms(dirty, bounds)?,
-            is_checkpoint_reset: !is_in_range,
             truncation_count: self.truncation_count,
             // Retention may have deleted the unflushed segments, and no flush makes up for those.
             awaits_flush: self

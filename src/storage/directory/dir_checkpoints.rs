@@ -7,8 +7,7 @@ use std::sync::Arc;
 use super::log_dir::LogDir;
 use crate::error::{DiskError, IoContext, StorageError};
 use crate::formats::checkpoint::{
-    self, CLEANER_FILE, CheckpointOffsets, HIGH_WATERMARK_FILE, LOG_START_FILE, OffsetRow,
-    RECOVERY_POINT_FILE,
+    self, CLEANER_FILE, CheckpointOffsets, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE,
 };
 use crate::formats::file_names::{DirName, LogLocation, parse_dir};
 use crate::optional_files::read_if_exists;
@@ -27,31 +26,19 @@ pub struct CheckpointRow {
     pub high_watermark: Offset,
     /// `None` if the log has not been compacted.
     pub first_dirty_offset: Option<Offset>,
-    /// The log's state is durable, and not just that of a new log, which may yet be marked as damaged.
-    pub(crate) has_stored_marks: bool,
     pub(crate) lowering_count: u32,
     pub(crate) location: Arc<LogLocation>,
 }
 
 /// What a checkpoint file holds.
 pub(crate) struct CachedCheckpoint {
-    content: Vec<u8>,
+    offsets: CheckpointOffsets,
     /// A replacement has failed, perhaps after its rename, so the file may hold something else.
     is_in_doubt: bool,
 }
 
-impl CachedCheckpoint {
-    fn new(content: Vec<u8>) -> Self {
-        Self { content, is_in_doubt: false }
-    }
-
-    fn holds(&self, content: &[u8]) -> bool {
-        !self.is_in_doubt && self.content == content
-    }
-}
-
 /// The names of checkpoint files with their new contents, in the order of their replacement.
-type Replacements = Vec<(&'static str, Vec<u8>)>;
+type Replacements = Vec<(&'static str, CheckpointOffsets)>;
 
 impl Log {
     /// Returns the offsets to checkpoint for this log.
@@ -67,8 +54,6 @@ impl Log {
             start_offset: (start > self.first_base_offset()).then_some(start),
             high_watermark,
             first_dirty_offset: Some(self.first_dirty_offset()).filter(|offset| *offset > 0),
-            has_stored_marks: self.is_state_stored()
-                && (self.end_offset() > 0 || self.damaged_from().is_some()),
             lowering_count: self.location().lowering_count(),
             location: self.location().clone(),
         }
@@ -84,19 +69,16 @@ impl LogDir {
         partition: &TopicPartition,
     ) -> Result<(), DiskError> {
         let is_closed = self.lock_checkpoints();
-        let may_have_row = |file: &CachedCheckpoint| {
-            file.is_in_doubt || checkpoint::has_row(&file.content, partition)
-        };
+        let may_have_row =
+            |file: &CachedCheckpoint| file.is_in_doubt || file.offsets.contains_key(partition);
         if *is_closed || !self.checkpoint_cache().values().any(may_have_row) {
             return Ok(());
         }
         let existing = self.list_partitions()?;
         let without_stale = |(name, file): (&&'static str, &CachedCheckpoint)| {
-            let mut offsets = checkpoint::decode_offsets(&file.content).ok()?;
-            let before = offsets.len();
+            let mut offsets = file.offsets.clone();
             offsets.retain(|row, _| row != partition && existing.contains(row));
-            (file.is_in_doubt || offsets.len() < before)
-                .then(|| (*name, checkpoint::encode_offsets(&offsets)))
+            (file.is_in_doubt || offsets.len() < file.offsets.len()).then_some((*name, offsets))
         };
         let contents: Vec<_> = self.checkpoint_cache().iter().filter_map(without_stale).collect();
         self.replace_checkpoints(contents)
@@ -140,13 +122,11 @@ impl LogDir {
         &self,
         rows: &[CheckpointRow],
     ) -> Result<Replacements, DiskError> {
-        self.resume_migration(rows)?;
         self.sync_deletions(rows)?;
         let rows = rows.iter().map(|row| (&row.partition, row)).into_btree_map();
-        let offsets = |column: fn(&CheckpointRow) -> Option<Offset>| -> Vec<u8> {
-            let rows =
-                rows.values().filter_map(|row| Some(OffsetRow(&row.partition, column(row)?)));
-            checkpoint::encode(rows.collect::<Vec<_>>().into_iter())
+        let offsets = |column: fn(&CheckpointRow) -> Option<Offset>| {
+            let row = |row: &&CheckpointRow| Some((row.partition.clone(), column(row)?));
+            rows.values().filter_map(row).into_btree_map()
         };
         let mut contents = vec![
             (RECOVERY_POINT_FILE, offsets(|row| Some(row.recovery_point))),
@@ -160,7 +140,9 @@ impl LogDir {
         {
             contents.push((CLEANER_FILE, offsets(|row| row.first_dirty_offset)));
         }
-        contents.retain(|(name, content)| !cache.get(name).is_some_and(|it| it.holds(content)));
+        contents.retain(|(name, offsets)| {
+            cache.get(name).is_none_or(|it| it.is_in_doubt || it.offsets != *offsets)
+        });
         Ok(contents)
     }
 
@@ -179,13 +161,13 @@ impl LogDir {
     /// The caller holds the checkpoint lock.
     fn replace_checkpoints(&self, contents: Replacements) -> Result<(), DiskError> {
         let mut plan = FlushPlan::default();
-        for (name, content) in &contents {
-            self.plan_replacement(name, content, &mut plan)?;
+        for (name, offsets) in &contents {
+            self.plan_replacement(name, &checkpoint::encode_offsets(offsets), &mut plan)?;
         }
         let result = plan.run(&self.context.files);
         let mut cache = self.checkpoint_cache();
-        for (name, content) in contents {
-            let file = CachedCheckpoint::new(content);
+        for (name, offsets) in contents {
+            let file = CachedCheckpoint { offsets, is_in_doubt: false };
             if result.is_ok() {
                 cache.insert(name, file);
             } else {
@@ -220,13 +202,10 @@ impl LogDir {
         // Kafka creates the file empty before it has any rows to write.
         let bytes = read_if_exists(&self.context.files, &path)?.filter(|bytes| !bytes.is_empty());
         let Some(bytes) = bytes else { return Ok(CheckpointOffsets::new()) };
-        match checkpoint::decode_offset_rows(&bytes) {
-            Ok(rows) => {
-                // `has_row` needs sorted rows, and Kafka does not sort them.
-                let is_sorted = rows.is_sorted_by(|a, b| a.0 < b.0);
-                let offsets = CheckpointOffsets::from_iter(rows);
-                let content = if is_sorted { bytes } else { checkpoint::encode_offsets(&offsets) };
-                self.checkpoint_cache().insert(name, CachedCheckpoint::new(content));
+        match checkpoint::decode_offsets(&bytes) {
+            Ok(offsets) => {
+                let file = CachedCheckpoint { offsets: offsets.clone(), is_in_doubt: false };
+                self.checkpoint_cache().insert(name, file);
                 Ok(offsets)
             }
             Err(error) => {

@@ -3,7 +3,7 @@
 //! Invariants: only one process uses a directory at a time. The clean shutdown marker is written
 //! only after everything else in the directory is durable.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -15,7 +15,7 @@ use super::dir_checkpoints::{CachedCheckpoint, CheckpointRow};
 use super::disk_reserve::DiskReserve;
 use super::locked_dir::LockedDir;
 use crate::error::{DiskError, IoContext, LogDirError, StorageError};
-use crate::formats::checkpoint::MalformedFileError;
+use crate::formats::checkpoint::{MalformedFileError, encode_offsets};
 use crate::formats::clean_shutdown::{CLEAN_SHUTDOWN, CleanShutdownMarker};
 use crate::formats::file_names::{
     LogLocation, PARTITION_METADATA, deleted_dir_name, stray_dir_name,
@@ -29,7 +29,7 @@ use crate::writing::load::LogLoader;
 use crate::writing::log::{Log, LogConfig, LogDirContext};
 use crate::writing::state::StateFile;
 use ottla_base::common::{BrokerId, Offset, TopicId, TopicPartition, format_uuid, lock};
-use ottla_base::env::{Disk, FileLock, Files, OpenMode, Random, Syncer, if_found};
+use ottla_base::env::{Disk, FileLock, OpenMode, Random, Syncer, if_found};
 
 /// The file that tells the next startup that this directory had an I/O failure.
 pub(crate) const FAILURE_MARKER: &str = ".ottla_failed";
@@ -85,8 +85,6 @@ pub struct LogDir {
     pub(crate) context: Arc<LogDirContext>,
     /// Partition directories were created or renamed since the last sync.
     pub(crate) unsynced: AtomicBool,
-    /// While files of format 6 are left, the partitions whose marks may be only there.
-    pub(crate) unmigrated: Mutex<Option<BTreeSet<TopicPartition>>>,
     /// The current content of each checkpoint file, used to skip unchanged ones.
     checkpoint_cache: Mutex<BTreeMap<&'static str, CachedCheckpoint>>,
     /// Serializes checkpoint writers, and stops them after a clean shutdown.
@@ -95,20 +93,6 @@ pub struct LogDir {
 }
 
 impl LogDir {
-    /// Combines [`LockedDir::acquire`] and [`LockedDir::open`].
-    ///
-    /// # Errors
-    /// The errors of both.
-    pub fn open(
-        files: &Files,
-        random: &Random,
-        path: &Path,
-        owner: &LogDirOwner,
-        options: &LogDirOptions,
-    ) -> Result<Self, StorageError> {
-        LockedDir::acquire(files, path, owner)?.open(random, owner, options)
-    }
-
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -380,8 +364,8 @@ impl LogDir {
     ) -> Result<(), DiskError> {
         run_flush_plans(&Syncer::new(&self.context.files), plans)?;
         let mut plan = FlushPlan::default();
-        for (name, content) in self.prepare_checkpoints(rows)? {
-            self.plan_replacement(name, &content, &mut plan)?;
+        for (name, offsets) in self.prepare_checkpoints(rows)? {
+            self.plan_replacement(name, &encode_offsets(&offsets), &mut plan)?;
         }
         // The marker is renamed last, so that it never exists without the checkpoints.
         let marker = CleanShutdownMarker::new(broker_epoch);
@@ -473,7 +457,6 @@ impl LockedDir {
             }),
             path,
             unsynced: AtomicBool::new(false),
-            unmigrated: Mutex::default(),
             checkpoint_cache: Mutex::default(),
             is_closed: Mutex::default(),
             _lock: lock.keep_file(),

@@ -5,6 +5,7 @@
 //! its place. It starts a new segment and knows no producers, so that they may use any sequence.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind::NotFound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -209,7 +210,9 @@ impl Log {
             for kind in FileKind::LOG_AND_INDEXES {
                 let from = segment.file.path(kind);
                 let size_bytes = match files.file_size(&from) {
-                    Err(error) if kind == FileKind::TxnIndex && is_missing(&error) => continue,
+                    Err(error) if kind == FileKind::TxnIndex && error.kind() == NotFound => {
+                        continue;
+                    }
                     result => result.context("find", &from)?,
                 };
                 let name = segment_file_name(segment.base_offset(), kind);
@@ -261,10 +264,6 @@ impl Log {
         }
         Ok(self.seal_active(false, params.now_ms)?)
     }
-}
-
-fn is_missing(error: &std::io::Error) -> bool {
-    error.kind() == std::io::ErrorKind::NotFound
 }
 
 impl LogDir {

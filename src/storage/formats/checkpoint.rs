@@ -2,11 +2,10 @@
 //!
 //! The four offset checkpoints of a log directory have `topic partition offset` rows.
 
-use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use ottla_base::common::{Offset, TopicName, TopicPartition};
+use ottla_base::common::{IntoBTree, Offset, TopicName, TopicPartition};
 
 pub(crate) const RECOVERY_POINT_FILE: &str = "recovery-point-offset-checkpoint";
 pub(crate) const LOG_START_FILE: &str = "log-start-offset-checkpoint";
@@ -58,46 +57,10 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<(usize, &str)>, MalformedFileEr
 /// An offset for each log of a directory.
 pub(crate) type CheckpointOffsets = BTreeMap<TopicPartition, Offset>;
 
-/// One row of an offset checkpoint.
-pub(crate) struct OffsetRow<'a>(pub &'a TopicPartition, pub Offset);
-
-impl fmt::Display for OffsetRow<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {} {}", self.0.topic, self.0.partition, self.1)
-    }
-}
-
 pub(crate) fn encode_offsets(offsets: &CheckpointOffsets) -> Vec<u8> {
-    encode(offsets.iter().map(|(partition, offset)| OffsetRow(partition, *offset)))
-}
-
-/// Returns whether `encoded`, a valid and sorted checkpoint, has a row for `partition`. This
-/// runs for every new log, so it binary-searches the sorted rows instead of decoding them.
-pub(crate) fn has_row(encoded: &[u8], partition: &TopicPartition) -> bool {
-    let is_newline = |byte: &u8| *byte == b'\n';
-    let Some(head) = encoded.iter().position(is_newline) else { return false };
-    let Some(count) = encoded[head + 1..].iter().position(is_newline) else { return false };
-    let mut rows = &encoded[head + count + 2..];
-    while !rows.is_empty() {
-        let middle = rows.len() / 2;
-        let start = rows[..middle].iter().rposition(is_newline).map_or(0, |before| before + 1);
-        let end =
-            rows[middle..].iter().position(is_newline).map_or(rows.len(), |index| middle + index);
-        match compare_row(&rows[start..end], partition) {
-            Ordering::Equal => return true,
-            Ordering::Greater => rows = &rows[..start],
-            Ordering::Less => rows = rows.get(end + 1..).unwrap_or_default(),
-        }
-    }
-    false
-}
-
-/// Compares the partition named in `row` with `partition`.
-fn compare_row(row: &[u8], partition: &TopicPartition) -> Ordering {
-    let mut words = row.split(|byte| *byte == b' ');
-    let topic = words.next().unwrap_or_default();
-    let number = words.next().and_then(|word| std::str::from_utf8(word).ok()?.parse::<i32>().ok());
-    topic.cmp(partition.topic.as_bytes()).then(number.cmp(&Some(partition.partition)))
+    encode(offsets.iter().map(|(TopicPartition { topic, partition }, offset)| {
+        fmt::from_fn(move |f| write!(f, "{topic} {partition} {offset}"))
+    }))
 }
 
 /// Parses an offset checkpoint.
@@ -105,13 +68,6 @@ fn compare_row(row: &[u8], partition: &TopicPartition) -> Ordering {
 /// # Errors
 /// [`MalformedFileError`] with the first invalid line.
 pub(crate) fn decode_offsets(bytes: &[u8]) -> Result<CheckpointOffsets, MalformedFileError> {
-    decode_offset_rows(bytes).map(CheckpointOffsets::from_iter)
-}
-
-/// Like [`decode_offsets`], with the rows in the order of the file.
-pub(crate) fn decode_offset_rows(
-    bytes: &[u8],
-) -> Result<Vec<(TopicPartition, Offset)>, MalformedFileError> {
     let lines = decode(bytes)?;
     let mut rows = Vec::with_capacity(lines.len());
     let mut name = TopicName::default();
@@ -130,7 +86,7 @@ pub(crate) fn decode_offset_rows(
         }
         rows.push((TopicPartition::new(name.clone(), partition), offset));
     }
-    Ok(rows)
+    Ok(rows.into_iter().into_btree_map())
 }
 
 #[cfg(test)]
@@ -168,13 +124,7 @@ mod tests {
         #[test]
         fn offsets_round_trip(rows in proptest::collection::btree_map(("[a-z.-]{1,5}", 0i32..9), 0i64.., 0..9)) {
             let offsets: CheckpointOffsets = rows.into_iter().map(|((topic, partition), offset)| (TopicPartition::new(topic, partition), offset)).collect();
-            let encoded = encode_offsets(&offsets);
-            for (topic, partition) in ["a", "b", "a.b", "a-", "zz"].into_iter().flat_map(|topic| (-1..10).map(move |partition| (topic, partition))) {
-                let partition = TopicPartition::new(topic, partition);
-                prop_assert_eq!(has_row(&encoded, &partition), offsets.contains_key(&partition));
-            }
-            prop_assert!(offsets.keys().all(|partition| has_row(&encoded, partition)));
-            prop_assert_eq!(decode_offsets(&encoded), Ok(offsets));
+            prop_assert_eq!(decode_offsets(&encode_offsets(&offsets)), Ok(offsets));
         }
     }
 }

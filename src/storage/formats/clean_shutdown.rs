@@ -3,13 +3,12 @@
 //! The marker names the broker epoch under which it was written, and counts only if that is the
 //! last epoch the broker registered. Its removal at startup therefore needs no fsync.
 
-use std::io::ErrorKind;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use crate::error::{DiskError, IoContext};
-use crate::optional_files::read_if_exists;
+use crate::error::DiskError;
+use crate::optional_files::{read_if_exists, remove_if_exists};
 use ottla_base::env::Files;
 
 pub(crate) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
@@ -55,11 +54,7 @@ pub(crate) fn read_clean_shutdown_marker(
 }
 
 pub(crate) fn remove_clean_shutdown_marker(files: &Files, dir: &Path) -> Result<(), DiskError> {
-    let path = dir.join(CLEAN_SHUTDOWN);
-    match files.remove_file(&path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        result => result.context("remove", &path),
-    }
+    remove_if_exists(files, &dir.join(CLEAN_SHUTDOWN))
 }
 
 #[cfg(test)]

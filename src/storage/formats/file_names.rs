@@ -157,7 +157,7 @@ pub(crate) fn future_dir_name(partition: &TopicPartition, id: Uuid) -> Option<St
 
 /// What can change about a log's files while readers still use them: the partition directory can be
 /// renamed, and either end of the log can be cut.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct LogLocation {
     state: RwLock<LocationState>,
     /// How often the end was cut, or was about to be. Work that was planned before a cut is void.
@@ -170,7 +170,7 @@ pub(crate) struct LogLocation {
     deletion_unsynced: AtomicBool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct LocationState {
     dir: PathBuf,
     is_deleted: bool,
@@ -178,14 +178,7 @@ struct LocationState {
 
 impl LogLocation {
     pub(crate) fn new(dir: PathBuf) -> Self {
-        let state = RwLock::new(LocationState { dir, is_deleted: false });
-        Self {
-            state,
-            truncation_count: AtomicU32::new(0),
-            lowering_count: AtomicU32::new(0),
-            checkpointed_lowerings: AtomicU32::new(0),
-            deletion_unsynced: AtomicBool::new(false),
-        }
+        Self { state: RwLock::new(LocationState { dir, is_deleted: false }), ..Self::default() }
     }
 
     pub(crate) fn truncation_count(&self) -> u32 {

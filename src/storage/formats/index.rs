@@ -9,6 +9,8 @@
 
 use std::path::Path;
 
+use bytes::Buf;
+
 use super::recovery_mark::IndexMark;
 use crate::error::{DiskError, IoContext};
 use crate::optional_files::remove_if_exists;
@@ -46,8 +48,8 @@ impl IndexEntry for OffsetEntry {
         out.extend_from_slice(&self.position.to_be_bytes());
     }
 
-    fn decode(bytes: &[u8]) -> Self {
-        Self { relative_offset: be_u32(bytes), position: be_u32(&bytes[4..]) }
+    fn decode(mut bytes: &[u8]) -> Self {
+        Self { relative_offset: bytes.get_u32(), position: bytes.get_u32() }
     }
 
     fn key(&self) -> u32 {
@@ -71,19 +73,13 @@ impl IndexEntry for TimeEntry {
         out.extend_from_slice(&self.relative_offset.to_be_bytes());
     }
 
-    fn decode(bytes: &[u8]) -> Self {
-        let high = u64::from(be_u32(bytes)) << 32;
-        let timestamp = (high | u64::from(be_u32(&bytes[4..]))) as i64;
-        Self { timestamp, relative_offset: be_u32(&bytes[8..]) }
+    fn decode(mut bytes: &[u8]) -> Self {
+        Self { timestamp: bytes.get_i64(), relative_offset: bytes.get_u32() }
     }
 
     fn key(&self) -> i64 {
         self.timestamp
     }
-}
-
-fn be_u32(bytes: &[u8]) -> u32 {
-    u32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]])
 }
 
 /// The last entry of a sealed index whose key is ≤ `key`; `None` when the first is above.

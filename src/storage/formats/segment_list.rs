@@ -13,7 +13,7 @@ use crate::optional_files::remove_if_exists;
 use ottla_base::common::Offset;
 use ottla_base::env::{Files, OpenMode};
 
-const PREFIX: &str = ".ottla_segment_";
+pub const PREFIX: &str = ".ottla_segment_";
 
 /// Says that a segment exists, and how much of it was flushed. It may have more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -9,7 +9,6 @@ use std::path::Path;
 use bytes::{Buf, BufMut};
 
 use crate::error::{DiskError, IoContext};
-use crate::writing::producer_state::CompletedTxn;
 use ottla_base::common::{Offset, ProducerId};
 use ottla_base::env::{Files, OpenMode};
 
@@ -28,19 +27,6 @@ pub struct AbortedTxn {
 }
 
 impl AbortedTxn {
-    /// Returns `None` for a committed transaction.
-    pub(crate) fn from_completed(
-        completed: &CompletedTxn,
-        last_stable_offset: Offset,
-    ) -> Option<Self> {
-        (!completed.committed).then_some(Self {
-            producer_id: completed.producer_id,
-            first_offset: completed.first_offset,
-            last_offset: completed.last_offset,
-            last_stable_offset,
-        })
-    }
-
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         out.put_i16(VERSION);
         out.put_i64(self.producer_id.0);

@@ -13,7 +13,7 @@ use crate::formats::txn_index::AbortedTxn;
 use crate::segments::batch_reader::HeaderReader;
 use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment::ActiveSegment;
-use crate::startup::reindex::rebuild_aborted_txns;
+use crate::startup::reindex::{read_producers_at_base, replay_segment};
 use crate::writing::log::Log;
 use ottla_base::common::Offset;
 
@@ -118,7 +118,10 @@ impl SealedSegment {
     /// # Errors
     /// [`DiskError`] if a file operation fails.
     pub(crate) fn aborted_txns(&self) -> Result<Arc<Vec<AbortedTxn>>, DiskError> {
-        self.file.aborted_txns(|| rebuild_aborted_txns(&self.file, self.size_bytes))
+        let Self { file, size_bytes, .. } = self;
+        file.aborted_txns(|| {
+            replay_segment(&mut read_producers_at_base(file)?, file, *size_bytes, 0)
+        })
     }
 }
 

@@ -15,7 +15,7 @@ use crate::error::{DiskError, IoContext};
 use crate::formats::file_names::{FileKind, LogLocation};
 use crate::formats::txn_index::AbortedTxn;
 use crate::segments::batch_reader::HeaderReader;
-use crate::segments::segment::{ActiveSegment, BatchBounds, SEGMENT_BYTES_MAX};
+use crate::segments::segment::{ActiveSegment, SEGMENT_BYTES_MAX};
 use crate::segments::segment_files::SegmentFiles;
 use crate::writing::log::LogDirContext;
 use ottla_base::common::{CompactSort, Offset};
@@ -55,9 +55,7 @@ impl ReadPlan {
         }
         if let Some((index, _)) = slices.end.filter(|_| size_bytes == 0 && !bytes.is_empty()) {
             let file = self.view.segment(index).file;
-            let reason = format!("the batch at offset {end_offset} is corrupt");
-            let error = DiskError::corrupt(&file.path(FileKind::Log), reason);
-            file.report_corruption(&error);
+            let error = file.mark_corrupt(format!("the batch at offset {end_offset} is corrupt"));
             return Err(self.view.classify_read_error(error));
         }
         let mut aborted_txns = self.aborted_txns(&slices)?;
@@ -102,13 +100,7 @@ impl LogDir {
         // In a location that counts as deleted, a missing file does not fail the log directory.
         location.relocate(&dir, true, |dir| files.create_dir_all(dir).context("create", dir))?;
         let suffix = format!(".{:016x}", random.next_u64());
-        let file = SegmentFiles::with_suffix(
-            files.clone(),
-            location,
-            base_offset,
-            fd_cache.clone(),
-            &suffix,
-        );
+        let file = SegmentFiles::new(files, &location, base_offset, fd_cache, &suffix);
         let path = file.path(FileKind::Log);
         fd_cache
             .open_with_eviction(|| files.open(&path, OpenMode::Create))
@@ -144,8 +136,7 @@ impl ChunkFile {
         let size_bytes = self.written_bytes.min(SEGMENT_BYTES_MAX) as u32;
         let mut headers = HeaderReader::new(&self.segment.file, 0, size_bytes)?;
         while let Some((_, header)) = headers.next()? {
-            let bounds = BatchBounds::from(&header);
-            self.segment.index_batch(&bounds, header.size_bytes() as u32, INDEX_INTERVAL_BYTES);
+            self.segment.index_batch(&header, INDEX_INTERVAL_BYTES);
             self.end_offset = header.next_offset();
         }
         aborted_txns.compact_sort_by_key(|txn| txn.last_offset);

@@ -13,7 +13,6 @@ use super::aborted_txns::ActiveAbortedTxns;
 use super::crc_check::{BatchFlaw, CorruptBatch, SegmentBounds};
 use super::view::{LogView, SegmentView};
 use crate::error::{DiskError, LogClientError, StorageError};
-use crate::formats::file_names::FileKind;
 use crate::repair::gaps::GapMeaning;
 use crate::segments::batch_reader::{BatchLocation, HeaderReader, PositionedHeader, find_batch};
 use crate::segments::segment::{ActiveSegment, PositionHint};
@@ -138,9 +137,7 @@ impl ReadPlan {
         {
             let (base, end) = (header.base_offset, segment.next_base_offset);
             let reason = format!("the batch at byte {position}: offset {base} is beyond {end}");
-            let error = DiskError::corrupt(&segment.file.path(FileKind::Log), reason);
-            segment.file.report_corruption(&error);
-            return Err(error);
+            return Err(segment.file.mark_corrupt(reason));
         }
         Ok(batch.map(|batch| batch.location()))
     }
@@ -229,7 +226,6 @@ impl LogSlice {
     /// Verifies the batches if necessary, and ends the slice before the first corrupt one.
     fn verify(&mut self, handle: &File) -> Result<(), DiskError> {
         let Some(bounds) = self.unverified.take() else { return Ok(()) };
-        let path = self.file.path(FileKind::Log);
         let verified = self.file.verified.verify(handle, self.range(), &bounds);
         let corrupt = verified.map_err(|error| self.read_failure(handle, error))?;
         let Some(CorruptBatch { position, flaw }) = corrupt else { return Ok(()) };
@@ -237,10 +233,7 @@ impl LogSlice {
         let error = match flaw {
             BatchFlaw::Unreadable(range, error) => self.file.read_failure(handle, range, error),
             BatchFlaw::Content(reason) => {
-                let reason = format!("the batch at byte {position}: {reason}");
-                let error = DiskError::corrupt(&path, reason);
-                self.file.report_corruption(&error);
-                error
+                self.file.mark_corrupt(format!("the batch at byte {position}: {reason}"))
             }
         };
         let has_intact_part = self.size_bytes > 0 && error.is_corruption();

@@ -4,7 +4,6 @@
 use super::read::ReadPlan;
 use super::view::LogView;
 use crate::error::{DiskError, unless_corrupt};
-use crate::formats::file_names::FileKind;
 use crate::repair::gaps::GapMeaning;
 use crate::segments::sealed_segment::SealedSegment;
 use crate::startup::reindex::{find_producers_at_base, replay_segment};
@@ -33,9 +32,7 @@ impl ReadPlan {
                 Some(offset) => {
                     let reason =
                         format!("the end of the transaction at offset {offset} is missing");
-                    let error = DiskError::corrupt(&sealed.file.path(FileKind::Log), reason);
-                    sealed.file.report_corruption(&error);
-                    return Err(self.view.classify_read_error(error));
+                    return Err(self.view.classify_read_error(sealed.file.mark_corrupt(reason)));
                 }
             }
         }
@@ -72,7 +69,7 @@ impl LogView {
             }
         };
         for segment in (first..=last).map(|index| self.segment(index)) {
-            replay_segment(&mut producers, segment.file, segment.size_bytes)?;
+            replay_segment(&mut producers, segment.file, segment.size_bytes, 0)?;
         }
         Ok(producers)
     }
@@ -83,6 +80,7 @@ mod tests {
     use std::path::Path;
 
     use super::*;
+    use crate::formats::file_names::FileKind;
     use crate::testing::*;
     use crate::writing::log::Log;
     use ottla_base::env::Files;

@@ -261,7 +261,7 @@ impl SegmentCheck {
         let (position, first, last) = (bytes.start, offsets.start, offsets.end - 1);
         let reason =
             format!("at byte {position}, the offsets {first} to {last} are bad or missing");
-        self.file.report_corruption(&DiskError::corrupt(&self.file.path(FileKind::Log), reason));
+        self.file.mark_corrupt(reason);
         self.file.verified.truncate(0, self.file.base_offset);
     }
 

@@ -84,3 +84,16 @@ fn a_lost_end_of_a_segment_casts_no_doubt_on_the_gap_before_it() {
     let log = replica.restart(|_| {}).log;
     assert_eq!((log.end_offset(), log.damaged_from()), (6, None));
 }
+
+#[test]
+fn a_removed_first_segment_returns_although_the_log_starts_inside_one_of_its_batches() {
+    let (mut replica, other) = (Replica::filled(), Replica::filled());
+    let bases = [0, 1].map(|index| other.log.segments()[index].base_offset);
+    // The transaction has 9..12.
+    replica.log.advance_start_offset(10).unwrap();
+    replica.dir.write_checkpoints([row(&replica.log)]).unwrap();
+    let mut replica = replica.restart(|disk| remove_segments(disk, &bases));
+    assert_eq!(replica.log.settle_lost_start(true, NOW), None);
+    replica.repair_from(&other).unwrap();
+    assert_eq!((replica.log.start_offset(), replica.fetch(10)), (10, other.fetch(10)));
+}

@@ -7,7 +7,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::error::DiskError;
-use crate::formats::file_names::FileKind;
 use crate::formats::segment_list::ListedSegment;
 use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment_files::SegmentFiles;
@@ -36,9 +35,7 @@ impl GapMeaning {
             Self::Unknown => file.report_gap(gap),
             Self::Damage => {
                 let reason = format!("the offsets {} to {} are missing", gap.start, gap.end - 1);
-                let error = DiskError::corrupt(&file.path(FileKind::Log), reason);
-                file.report_corruption(&error);
-                return Err(error);
+                return Err(file.mark_corrupt(reason));
             }
         }
         Ok(())
@@ -81,12 +78,14 @@ impl Log {
     pub fn settle_lost_start(&mut self, has_other_replicas: bool, now_ms: i64) -> Option<Offset> {
         let (from, to) = (self.lost_start()?, self.first_base_offset());
         tracing::warn!(dir = %self.location().dir().display(), from, to, "the first segments of a log are gone");
-        let empty = has_other_replicas.then(|| self.create_empty_segment(from..to, now_ms));
+        // The log may start at 5, inside a batch from 3 on, which has to fit into the segment.
+        let base_offset = self.listed_base_for(from);
+        let empty = has_other_replicas.then(|| self.create_empty_segment(base_offset..to, now_ms));
         let Some(Ok(empty)) = empty else {
             self.give_up_lost_start();
             return has_other_replicas.then_some(from);
         };
-        self.cover_lost_start(empty);
+        self.cover_lost_start(from, empty);
         (!self.is_never_compacted()).then_some(from)
     }
 

@@ -316,8 +316,7 @@ impl SegmentRepair {
         self.dir.reserve.charge_replicated(batch.len(), path)?;
         self.copy.append(header, batch, self.config.index_interval_bytes)?;
         self.end_offset = header.next_offset();
-        let completed = self.producers.apply(header, parse_txn_marker(header, || batch.clone()));
-        let aborted = completed.and_then(|(txn, stable)| AbortedTxn::from_completed(&txn, stable));
+        let aborted = self.producers.apply(header, parse_txn_marker(header, || batch.clone()));
         self.aborted_txns.extend(aborted.map(|txn| (txn.last_offset, txn)));
         self.copy.write_if_above(STEP_BYTES).map(drop)
     }

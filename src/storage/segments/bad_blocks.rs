@@ -65,14 +65,11 @@ impl SegmentFiles {
         range: Range<u64>,
         source: io::Error,
     ) -> DiskError {
-        let path = self.path(FileKind::Log);
         let Some(position) = self.find_bad_block(file, range, &source) else {
-            return DiskError { operation: "read", path, source };
+            return DiskError { operation: "read", path: self.path(FileKind::Log), source };
         };
         reached!("bad block");
-        let error = DiskError::corrupt(&path, format!("the block at byte {position}: {source}"));
-        self.report_corruption(&error);
-        error
+        self.mark_corrupt(format!("the block at byte {position}: {source}"))
     }
 
     fn find_bad_block(&self, file: &File, range: Range<u64>, error: &io::Error) -> Option<u64> {

@@ -440,10 +440,7 @@ pub(crate) fn read_batch(
         segment.read_failure(&file, from..from + header.size_bytes() as u64, error)
     })?;
     if compute_crc(&bytes) != header.crc {
-        let reason = format!("the batch at byte {position}: the CRC is wrong");
-        let error = DiskError::corrupt(&segment.path(FileKind::Log), reason);
-        segment.report_corruption(&error);
-        return Err(error);
+        return Err(segment.mark_corrupt(format!("the batch at byte {position}: the CRC is wrong")));
     }
     Ok(Bytes::from(bytes))
 }
@@ -483,34 +480,24 @@ pub(crate) fn find_batch(
     offset: Offset,
 ) -> Result<Option<PositionedHeader>, DiskError> {
     let mut headers = HeaderReader::new(file, position, end)?;
-    let mut is_first = true;
-    loop {
-        let (position, header) = match headers.next() {
-            Ok(Some(next)) => next,
-            Ok(None) if is_first && position > 0 => {
-                // A valid index entry never points to the end of the segment.
-                file.report_corrupt_index(FileKind::OffsetIndex);
-                return find_batch(file, 0, end, offset);
-            }
-            Ok(None) => return Ok(None),
-            Err(error) if is_first && position > 0 && error.is_corruption() => {
-                file.report_corrupt_index(FileKind::OffsetIndex);
-                return find_batch(file, 0, end, offset);
-            }
-            Err(error) => {
-                if error.is_corruption() {
-                    file.report_corruption(&error);
-                }
-                return Err(error);
-            }
-        };
-        if is_first && position > 0 && header.base_offset > offset {
-            file.report_corrupt_index(FileKind::OffsetIndex);
-            return find_batch(file, 0, end, offset);
-        }
-        if header.last_offset() >= offset {
-            return Ok(Some(PositionedHeader { position, header }));
-        }
-        is_first = false;
+    let mut next = headers.next();
+    let is_misled = match &next {
+        // A valid index entry never points to the end of the segment.
+        Ok(first) => first.is_none_or(|(_, header)| header.base_offset > offset),
+        Err(error) => error.is_corruption(),
+    };
+    if position > 0 && is_misled {
+        file.report_corrupt_index(FileKind::OffsetIndex);
+        return find_batch(file, 0, end, offset);
     }
+    while next.as_ref().is_ok_and(|it| it.is_some_and(|(_, header)| header.last_offset() < offset))
+    {
+        next = headers.next();
+    }
+    if let Err(error) = &next
+        && error.is_corruption()
+    {
+        file.report_corruption(error);
+    }
+    Ok(next?.map(|(position, header)| PositionedHeader { position, header }))
 }

@@ -19,6 +19,7 @@ const SHORT_SWEEP_FILES: usize = 16;
 /// free its descriptor.
 ///
 /// Lock order: a segment's own lock, then `queue`, then other segments' locks with `try_lock`.
+#[derive(Default)]
 pub(crate) struct FdCache {
     /// The disk that has the segments.
     pub(crate) disk: Arc<Disk>,
@@ -35,14 +36,7 @@ pub(crate) struct FdCache {
 
 impl FdCache {
     pub(crate) fn new(open_max: usize) -> Arc<Self> {
-        Arc::new(Self {
-            disk: Arc::default(),
-            open_max: open_max.max(1),
-            queue: Mutex::default(),
-            open_count: AtomicUsize::new(0),
-            short_sweeps: AtomicUsize::new(0),
-            shortage_reported: AtomicBool::new(false),
-        })
+        Arc::new(Self { open_max: open_max.max(1), ..Self::default() })
     }
 
     /// Runs `open`, which needs a file descriptor. On a shortage, evicts a quarter of the cache and
@@ -152,7 +146,7 @@ mod tests {
         files.create_dir_all(&location.dir()).unwrap();
         let create = |base| {
             files.write(&location.segment_path(base, FileKind::Log), &[base as u8]).unwrap();
-            SegmentFiles::new(files.clone(), location.clone(), base, cache.clone())
+            SegmentFiles::new(&files, &location, base, &cache, "")
         };
         (0..count).map(create).collect()
     }

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use super::batch_reader::{HeaderReader, find_batch};
 use super::segment::{MaxTimestamp, previous_relative_offset, step_back};
 use super::segment_files::SegmentFiles;
-use crate::error::DiskError;
+use crate::error::{DiskError, unless_corrupt};
 use crate::formats::file_names::FileKind;
 use crate::formats::index::{self, OffsetEntry, TimeEntry, last_entry};
 use crate::formats::segment_list::ListedSegment;
@@ -85,11 +85,8 @@ impl SealedSegment {
     pub(crate) fn locate_time_entry(&self, entry: &TimeEntry) -> Result<Option<u32>, DiskError> {
         let MaxTimestamp { timestamp, offset } = self.resolve_time_entry(entry);
         let from = self.position_before(offset)?;
-        let batch = match find_batch(&self.file, from, self.size_bytes, offset) {
-            Ok(batch) => batch.filter(|batch| batch.header.max_timestamp == timestamp),
-            Err(error) if error.is_corruption() => None,
-            Err(error) => return Err(error),
-        };
+        let batch = unless_corrupt(find_batch(&self.file, from, self.size_bytes, offset))?;
+        let batch = batch.flatten().filter(|batch| batch.header.max_timestamp == timestamp);
         if batch.is_none() {
             self.file.report_corrupt_index(FileKind::TimeIndex);
         }
@@ -99,14 +96,10 @@ impl SealedSegment {
     /// Scans the batch headers, up to the first corrupt one, for the largest timestamp.
     fn scan_max_timestamp(&self, mut max: MaxTimestamp) -> Result<MaxTimestamp, DiskError> {
         let mut headers = HeaderReader::new(&self.file, 0, self.size_bytes)?;
-        loop {
-            match headers.next() {
-                Ok(Some((_, header))) => max = max.including(&header),
-                Ok(None) => return Ok(max),
-                Err(error) if error.is_corruption() => return Ok(max),
-                Err(error) => return Err(error),
-            }
+        while let Some((_, header)) = unless_corrupt(headers.next())?.flatten() {
+            max = max.including(&header);
         }
+        Ok(max)
     }
 
     /// Whether the segment has `offset` or a later one.

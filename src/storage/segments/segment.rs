@@ -8,13 +8,12 @@ use std::sync::Arc;
 
 use super::batch_reader::{BatchLocation, HeaderReader};
 use super::segment_files::SegmentFiles;
-use crate::error::{DiskError, IoContext};
+use crate::error::{DiskError, IoContext, unless_corrupt};
 use crate::formats::file_names::FileKind;
 use crate::formats::index::{ActiveIndex, OffsetEntry, TimeEntry};
 use crate::formats::recovery_mark::RecoveryMark;
 use crate::formats::txn_index::{self, AbortedTxn};
 use crate::optional_files::{read_entry, remove_if_exists};
-use crate::writing::producer_state::CompletedTxn;
 use ottla_base::common::{NO_OFFSET, NO_TIMESTAMP, Offset};
 use ottla_base::env::{Dir, Files};
 use ottla_protocol::batch::BatchHeader;
@@ -60,45 +59,20 @@ impl SegmentIndexes {
         size_bytes: u32,
     ) -> Result<Option<Self>, DiskError> {
         let read = |kind| read_entry(dir, &file.file_name(kind));
-        let report = |kind| move || file.report_corrupt_index(kind);
-        let Some(bytes) = read(FileKind::OffsetIndex)? else { return Ok(None) };
-        let offset_index = ActiveIndex::<OffsetEntry>::decode(&bytes);
-        let offset_index =
-            offset_index.filter(|o| o.last().is_none_or(|last| last.position < size_bytes));
-        let offset_index = report_if_none(offset_index, report(FileKind::OffsetIndex));
-        let Some(bytes) = read(FileKind::TimeIndex)? else { return Ok(None) };
-        let time_index =
-            report_if_none(ActiveIndex::<TimeEntry>::decode(&bytes), report(FileKind::TimeIndex));
-        let aborted_txns = txn_index::decode(&read(FileKind::TxnIndex)?.unwrap_or_default());
-        let aborted_txns = report_if_none(aborted_txns, report(FileKind::TxnIndex));
-        let (Some(offset_index), Some(time_index), Some(aborted_txns)) =
-            (offset_index, time_index, aborted_txns)
-        else {
-            return Ok(None);
+        let corrupt = |kind| {
+            file.report_corrupt_index(kind);
+            Ok(None)
         };
+        let Some(bytes) = read(FileKind::OffsetIndex)? else { return Ok(None) };
+        let offset_index = ActiveIndex::<OffsetEntry>::decode(&bytes)
+            .filter(|it| it.last().is_none_or(|last| last.position < size_bytes));
+        let Some(offset_index) = offset_index else { return corrupt(FileKind::OffsetIndex) };
+        let Some(bytes) = read(FileKind::TimeIndex)? else { return Ok(None) };
+        let time_index = ActiveIndex::<TimeEntry>::decode(&bytes);
+        let Some(time_index) = time_index else { return corrupt(FileKind::TimeIndex) };
+        let aborted_txns = txn_index::decode(&read(FileKind::TxnIndex)?.unwrap_or_default());
+        let Some(aborted_txns) = aborted_txns else { return corrupt(FileKind::TxnIndex) };
         Ok(Some(Self { offset_index, time_index, aborted_txns }))
-    }
-}
-
-fn report_if_none<T>(index: Option<T>, report: impl FnOnce()) -> Option<T> {
-    if index.is_none() {
-        report();
-    }
-    index
-}
-
-/// The fields of a batch header that the indexes need.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct BatchBounds {
-    pub base_offset: Offset,
-    pub last_offset: Offset,
-    pub max_timestamp: i64,
-}
-
-impl From<&BatchHeader> for BatchBounds {
-    fn from(header: &BatchHeader) -> Self {
-        let (base_offset, last_offset) = (header.base_offset, header.last_offset());
-        Self { base_offset, last_offset, max_timestamp: header.max_timestamp }
     }
 }
 
@@ -221,23 +195,15 @@ impl ActiveSegment {
 
     /// Indexes the batch that follows the last indexed one. As in Kafka, it gets an entry if it
     /// starts more than `interval_bytes` after the previous entry.
-    pub(crate) fn index_batch(
-        &mut self,
-        batch: &BatchBounds,
-        size_bytes: u32,
-        interval_bytes: u32,
-    ) {
-        let position = self.size_bytes;
+    pub(crate) fn index_batch(&mut self, batch: &BatchHeader, interval_bytes: u32) {
+        let (position, size_bytes) = (self.size_bytes, batch.size_bytes() as u32);
         let base_offset = self.base_offset();
         if position == 0 {
             self.first_timestamp = Some(batch.max_timestamp);
         }
-        if batch.max_timestamp > self.max_timestamp.timestamp {
-            let (timestamp, offset) = (batch.max_timestamp, batch.last_offset);
-            self.max_timestamp = MaxTimestamp { timestamp, offset };
-        }
+        self.max_timestamp = self.max_timestamp.including(batch);
         if self.unindexed_bytes > interval_bytes {
-            let relative_offset = (batch.last_offset - base_offset) as u32;
+            let relative_offset = (batch.last_offset() - base_offset) as u32;
             self.offset_index.push(OffsetEntry { relative_offset, position });
             self.index_max_timestamp();
             self.unindexed_bytes = 0;
@@ -248,7 +214,7 @@ impl ActiveSegment {
             self.tail.pop_front();
         }
         self.tail.push_back((batch.base_offset, position));
-        self.tail_end = batch.last_offset + 1;
+        self.tail_end = batch.next_offset();
         self.unindexed_bytes = self.unindexed_bytes.saturating_add(size_bytes);
         self.size_bytes += size_bytes;
     }
@@ -279,15 +245,6 @@ impl ActiveSegment {
         if self.time_index.has_full_chunk() {
             drop(self.time_index.write_and_sample(files, &self.file.path(FileKind::TimeIndex)));
         }
-    }
-
-    /// Adds a transaction that ended in this segment to the transaction index, if it was aborted.
-    pub(crate) fn index_completed_txn(
-        &mut self,
-        completed: &CompletedTxn,
-        last_stable_offset: Offset,
-    ) {
-        self.index_aborted_txn(AbortedTxn::from_completed(completed, last_stable_offset));
     }
 
     pub(crate) fn index_aborted_txn(&mut self, aborted: Option<AbortedTxn>) {
@@ -367,12 +324,9 @@ impl ActiveSegment {
     pub(crate) fn age_ms(&mut self, now_ms: i64, timestamp: i64) -> Result<i64, DiskError> {
         if self.first_timestamp.is_none() && self.size_bytes > 0 {
             let first = HeaderReader::new(&self.file, 0, self.size_bytes)?.next();
-            self.first_timestamp = match first {
-                Ok(first) => first.map(|(_, header)| header.max_timestamp),
-                // A corrupt first batch must not block appends.
-                Err(error) if error.is_corruption() => Some(NO_TIMESTAMP),
-                Err(error) => return Err(error),
-            };
+            // A corrupt first batch must not block appends.
+            let first = unless_corrupt(first)?.flatten();
+            self.first_timestamp = Some(first.map_or(NO_TIMESTAMP, |it| it.1.max_timestamp));
         }
         Ok(match self.first_timestamp {
             Some(first) if first >= 0 => timestamp.saturating_sub(first),

@@ -65,28 +65,19 @@ impl SegmentHandles {
 }
 
 impl SegmentFiles {
+    /// The file names of a segment that is not part of its log end in a `suffix`.
     pub(crate) fn new(
-        files: Files,
-        location: Arc<LogLocation>,
+        files: &Files,
+        location: &Arc<LogLocation>,
         base_offset: Offset,
-        cache: Arc<FdCache>,
-    ) -> Arc<Self> {
-        Self::with_suffix(files, location, base_offset, cache, "")
-    }
-
-    /// Refers to a segment that is not part of the log and whose file names end in `suffix`.
-    pub(crate) fn with_suffix(
-        files: Files,
-        location: Arc<LogLocation>,
-        base_offset: Offset,
-        cache: Arc<FdCache>,
+        cache: &Arc<FdCache>,
         suffix: &str,
     ) -> Arc<Self> {
         Arc::new(Self {
-            files,
-            location,
+            files: files.clone(),
+            location: location.clone(),
             base_offset,
-            cache,
+            cache: cache.clone(),
             suffix: RwLock::new(suffix.to_owned()),
             handles: Mutex::default(),
             recently_used: AtomicBool::new(false),
@@ -255,6 +246,13 @@ impl SegmentFiles {
             true => error,
             false => DiskError::deleted(&error.path),
         }
+    }
+
+    /// Like [`Self::report_corruption`], and returns the error for a reader.
+    pub(crate) fn mark_corrupt(&self, reason: String) -> DiskError {
+        let error = DiskError::corrupt(&self.path(FileKind::Log), reason);
+        self.report_corruption(&error);
+        error
     }
 
     /// Marks the segment for a repair. It is logged once, since clients may retry indefinitely.

@@ -1,16 +1,13 @@
 //! Stores which logs a startup has found damaged. Recovery and the next checkpoint erase what
 //! showed the loss, so a second restart would otherwise take such a log for whole.
 
-use std::collections::BTreeSet;
-
 use super::load_dir::{LoadLogsParams, LoadLogsResult, LoadedLog};
-use crate::directory::dir_checkpoints::CheckpointRow;
 use crate::directory::log_dir::LogDir;
 use crate::error::{DiskError, IoContext};
 use crate::formats::checkpoint::{CheckpointOffsets, decode_offsets};
 use crate::optional_files::{read_if_exists, remove_if_exists};
 use crate::writing::log::Log;
-use ottla_base::common::{CompactSort, IntoBTree, TopicPartition, lock};
+use ottla_base::common::{CompactSort, TopicPartition};
 use ottla_base::env::try_map_parallel;
 use ottla_base::reached;
 
@@ -19,15 +16,6 @@ const OLD_FILES: [&str; 2] = [".ottla_damaged", ".ottla_purged"];
 
 fn has_marks(log: &Log) -> bool {
     log.purged_below() > 0 || log.damaged_from().is_some()
-}
-
-impl LoadLogsResult {
-    /// The partitions whose logs have marks, or get one when they are created again.
-    fn marked_partitions(&self, params: &LoadLogsParams<'_>) -> BTreeSet<TopicPartition> {
-        let marked = self.logs.iter().filter(|it| has_marks(&it.log)).map(|it| &it.partition);
-        let vanished = self.vanished.iter().filter(|it| (params.id_to_refetch)(it).is_some());
-        marked.chain(vanished).cloned().into_btree_set()
-    }
 }
 
 impl LogDir {
@@ -85,36 +73,15 @@ impl LogDir {
             recreated.iter().try_for_each(|it| self.remove_stale_checkpoint_rows(it))
         };
         match stored.and(creation).and_then(remove_rows) {
-            // A full disk must not prevent the startup. The running broker tries again.
+            // A full disk must not prevent the startup. The running broker tries again. Old files then stay
+            // for the next startup, which may have a log fetched again that was repaired meanwhile.
             Err(error) if error.is_transient() => {
                 tracing::warn!(%error, "a restart may forget which logs have lost records until this file can be written");
-                if has_old_files {
-                    *lock(&self.unmigrated) = Some(loaded.marked_partitions(params));
-                }
                 Ok(())
             }
             Ok(()) if has_old_files => self.remove_old_files(),
             result => result,
         }
-    }
-
-    /// Removes the old files that the startup had to leave, once the logs have stored their marks.
-    /// The next startup would otherwise mark a log again that has been repaired since.
-    pub(crate) fn resume_migration(&self, rows: &[CheckpointRow]) -> Result<(), DiskError> {
-        let mut unmigrated = lock(&self.unmigrated);
-        let Some(partitions) = unmigrated.as_mut() else { return Ok(()) };
-        for row in rows.iter().filter(|row| row.has_stored_marks) {
-            partitions.remove(&row.partition);
-        }
-        if partitions.is_empty() {
-            match self.remove_old_files() {
-                Ok(()) => *unmigrated = None,
-                // The next checkpoint tries again.
-                Err(error) if error.is_transient() => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(())
     }
 
     /// Only a log can remember that its records are gone.

@@ -15,7 +15,7 @@ use crate::segments::bad_blocks::copy_readable;
 use crate::segments::batch_reader::FileWindow;
 use crate::writing::log::LogDirContext;
 use ottla_base::common::{CompactSort, Offset};
-use ottla_base::env::{File, Files, OpenMode};
+use ottla_base::env::{File, Files, OpenMode, if_found};
 use ottla_protocol::batch::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES};
 
 /// Lists the data files in a partition directory, ordered by base offset.
@@ -70,7 +70,10 @@ pub(crate) fn find_legacy_segment(files: &Files, dir: &Path) -> Result<Option<Pa
 }
 
 /// Returns the position of the first unparsable header, or of the first one not to be skipped.
-fn skip_batches(file: &File, mut should_skip: impl FnMut(&BatchHeader) -> bool) -> io::Result<u64> {
+pub(super) fn skip_batches(
+    file: &File,
+    mut should_skip: impl FnMut(&BatchHeader) -> bool,
+) -> io::Result<u64> {
     let mut window = FileWindow::new(file);
     let end = file.size_bytes()?;
     let mut position = 0;
@@ -159,10 +162,7 @@ pub(crate) fn copy_tail(files: &Files, segment: &Path, from: u64, to: &Path) -> 
     let temporary = segment.with_extension(format!("log{TMP_SUFFIX}"));
     let copy = || {
         // An earlier attempt may have failed to remove its file.
-        match files.remove_file(&temporary) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            result => result?,
-        }
+        if_found(files.remove_file(&temporary))?;
         copy_readable(files, segment, from, &temporary)?;
         files.rename(&temporary, to)?;
         to.parent().map_or(Ok(()), |dir| files.sync_dir(dir))

@@ -88,6 +88,8 @@ pub struct LoadLogsResult {
     pub deleted: Vec<DeletedLog>,
     /// The partitions that had committed records at the clean shutdown, and whose log is gone.
     pub vanished: Vec<TopicPartition>,
+    /// The same after a crash, when the checkpoints may still list logs that were deleted on purpose.
+    pub maybe_vanished: Vec<TopicPartition>,
 }
 
 /// A log that has been listed but not loaded yet.
@@ -219,9 +221,12 @@ impl LogDir {
                 DirContent::Other => {}
             }
         }
-        // After a crash, the checkpoints may still list logs that were deleted on purpose.
-        let vanished = if had_clean_shutdown { checkpoints.vanished(&logs) } else { Vec::new() };
-        let mut loaded = LoadLogsResult { logs, had_clean_shutdown, deleted, vanished };
+        let (vanished, maybe_vanished) = match had_clean_shutdown {
+            true => (checkpoints.vanished(&logs), Vec::new()),
+            false => (Vec::new(), checkpoints.vanished(&logs)),
+        };
+        let mut loaded =
+            LoadLogsResult { logs, had_clean_shutdown, deleted, vanished, maybe_vanished };
         self.settle_states(&mut loaded, params)?;
         self.correct_checkpoints(&mut loaded)?;
         remove_clean_shutdown_marker(&self.context.files, &self.path)?;
@@ -313,7 +318,7 @@ impl LogDir {
         let flushed_high_watermark = if loader.had_clean_shutdown { high_watermark } else { 0 };
         let was_marked_clean = loader.had_clean_shutdown;
         let mut log = Box::new(loader.load(entries)?);
-        let durable_offset = log.flushed_end_at_start().max(flushed_high_watermark);
+        let durable_offset = log.findings.flushed_end.max(flushed_high_watermark);
         match line {
             StateLine::Corrupt => assume_worst_state(&mut log),
             _ if self.written_by_kafka => {}
@@ -337,15 +342,15 @@ impl LogDir {
         let has_mark = has_row && matches!(line, StateLine::Intact(_));
         let scanned_from = loader.recovery_point.max(has_mark.then(|| log.first_dirty_offset()));
         let scanned_from = scanned_from.filter(|_| !was_marked_clean && !loader.written_by_kafka);
-        let scanned_from = scanned_from.map(|offset| offset.max(log.flushed_end_at_start()));
+        let scanned_from = scanned_from.map(|offset| offset.max(log.findings.flushed_end));
         let gap = scanned_from.map_or(Ok(None), |offset| log.find_unflushed_gap(offset))?;
         // The next recovery would end the log at a gap that is not below its recovery point.
         let is_start_flushed = loader.recovery_point >= Some(log.first_base_offset());
         let damaged_from = log.lost_start().filter(|_| !is_start_flushed).or(gap).or(damaged_from);
         // Nothing repairs the copy of a move.
-        let useless_from = (is_future && log.has_losses()).then_some(0);
+        let useless_from = (is_future && log.findings.has_losses).then_some(0);
         let damaged_from =
-            [damaged_from, log.lost_from(), useless_from].into_iter().flatten().min();
+            [damaged_from, log.findings.lost_from, useless_from].into_iter().flatten().min();
         let committed_offset = high_watermark;
         // Segments that are lost may have had records that were never committed.
         let start_offset = log.lost_start().unwrap_or(Offset::MAX).min(log.start_offset());
@@ -367,7 +372,8 @@ impl LogDir {
         })
     }
 
-    /// An operator accepts a log's gaps by removing the line of its state, so its list of segments then goes too.
+    /// Also removes a list of segments that no longer holds: Kafka deletes and compacts segments without a look
+    /// at it, and an operator accepts a log's gaps by removing the line of its state.
     fn read_state(
         &self,
         dir: &Dir,
@@ -378,7 +384,8 @@ impl LogDir {
         let metadata = String::from_utf8(metadata)
             .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());
         let (topic_id, line) = (decode_topic_id(dir, &metadata), LogState::decode(&metadata));
-        if topic_id.is_some() && matches!(line, StateLine::Absent { is_never_compacted: false }) {
+        let is_accepted = matches!(line, StateLine::Absent { is_never_compacted: false });
+        if self.written_by_kafka || (topic_id.is_some() && is_accepted) {
             for entry in entries.extract_if(.., |it| ListedSegment::parse(&it.name).is_some()) {
                 let path = dir.path().join(entry.name);
                 self.context.files.remove_file(&path).context("remove", &path)?;
@@ -553,7 +560,7 @@ fn report_missing_end(log: &Log, durable_offset: Offset, high_watermark: Offset)
             dir = %log.location().dir().display(), from, to = durable_offset,
             "a log ends before records that were flushed; they are lost unless another replica or the bucket has them"
         );
-    } else if from < high_watermark || log.lost_from() == Some(from) {
+    } else if from < high_watermark || log.findings.lost_from == Some(from) {
         tracing::warn!(
             dir = %log.location().dir().display(), from,
             "a log lacks its last records, which were not flushed; they are lost unless another replica has them"

@@ -40,13 +40,22 @@ pub(crate) fn find_losses(
 
         let is_whole = file.is_some_and(|it| it.size_bytes >= entry.flushed_bytes);
         let is_deleted = next_base_offset.is_some_and(|it| it <= start_offset);
+        // A copy of the folder over an earlier copy leaves the entries from before a compaction.
+        let is_outdated = list[list.partition_point(|it| it.base_offset < entry.base_offset)..]
+            .iter()
+            .take_while(|it| it.base_offset == entry.base_offset)
+            .any(|it| {
+                it.flushed_end >= entry.flushed_end && it.flushed_bytes < entry.flushed_bytes
+            });
+        let was_compacted_away = entry.flushed_bytes == 0 && entry.flushed_end > entry.base_offset;
         // A clean shutdown flushes all there is.
         let was_empty = entry.flushed_bytes == 0 && shutdown == Shutdown::Clean;
         match later.first() {
-            _ if is_whole || is_deleted => None,
+            _ if is_whole || is_deleted || is_outdated => None,
             None if was_empty => None,
             None => Some(Loss::End),
             Some(next) if earlier.is_empty() && from < next.base_offset => Some(Loss::Start(from)),
+            Some(_) if was_compacted_away => None,
             Some(_) => Some(Loss::Inside(from)),
         }
     };
@@ -56,6 +65,18 @@ pub(crate) fn find_losses(
 /// All records below this offset were flushed.
 pub(crate) fn flushed_end(list: &[ListedSegment]) -> Offset {
     list.iter().rfind(|it| it.flushed_bytes > 0).map_or(0, |it| it.flushed_end)
+}
+
+/// Where a recovery may begin, if flushed segments follow a loss. Say that `10..20` is gone, and the recovery
+/// point is 5. A scan would take the gap for the log's torn end, or read the producers across it.
+pub(crate) fn flushed_base_after(
+    list: &[ListedSegment],
+    found: &[FoundSegment],
+    loss: Loss,
+) -> Option<Offset> {
+    let Loss::Inside(from) = loss else { return None };
+    let next = found.iter().find(|it| it.base_offset > from)?.base_offset;
+    (next < flushed_end(list)).then_some(next)
 }
 
 #[cfg(test)]
@@ -110,5 +131,24 @@ mod tests {
         for (case, list, found, start, shutdown, expected) in cases {
             assert_eq!(losses(list, found, start, shutdown), expected, "{case}");
         }
+    }
+
+    #[test]
+    fn compaction_leaves_no_loss() {
+        let losses = |middle: &[(Offset, u32)], size_bytes: Option<u32>| {
+            let entry = |&(flushed_end, flushed_bytes): &(Offset, u32)| ListedSegment {
+                base_offset: 10,
+                flushed_end,
+                flushed_bytes,
+            };
+            let sizes = [(0, Some(1)), (10, size_bytes), (20, Some(1))].into_iter();
+            let found = Vec::from_iter(sizes.filter_map(|(base_offset, size_bytes)| {
+                Some(FoundSegment { base_offset, size_bytes: size_bytes?, is_indexed: true })
+            }));
+            find_losses(&Vec::from_iter(middle.iter().map(entry)), &found, 0, Clean)
+        };
+        assert_eq!(losses(&[(20, 0)], None), [], "an emptied segment is gone");
+        assert_eq!(losses(&[(20, 3), (20, 9)], Some(3)), [], "a copy over an earlier one");
+        assert_eq!(losses(&[(15, 3), (20, 9)], Some(3)), [Inside(10)], "a copy over a later one");
     }
 }

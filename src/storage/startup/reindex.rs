@@ -10,9 +10,10 @@ use crate::formats::producer_snapshot;
 use crate::formats::txn_index::{self, AbortedTxn};
 use crate::optional_files::read_if_exists;
 use crate::segments::batch_reader::{for_each_header, read_batch};
-use crate::segments::segment::{ActiveSegment, BatchBounds};
+use crate::segments::segment::ActiveSegment;
 use crate::segments::segment_files::SegmentFiles;
 use crate::writing::producer_state::ProducerTable;
+use ottla_base::common::Offset;
 use ottla_base::env::Files;
 use ottla_protocol::batch::{BatchHeader, parse_txn_marker};
 
@@ -46,7 +47,7 @@ pub(crate) fn rebuild_indexes(
     file.close_indexes();
     let mut segment = ActiveSegment::empty(file.clone(), now_ms, 0);
     let corruption = for_each_header(file, size_bytes, |position, header| {
-        segment.index_batch(&BatchBounds::from(header), header.size_bytes() as u32, interval_bytes);
+        segment.index_batch(header, interval_bytes);
         match replay_batch(producers, file, position, header) {
             // Batches after a corrupt marker are still indexed: retention needs their timestamps.
             Err(error) if error.is_corruption() => {}
@@ -63,26 +64,19 @@ pub(crate) fn rebuild_indexes(
     Ok(ReindexedSegment { segment, corruption })
 }
 
-/// Derives the aborted transactions of a sealed segment from its batches.
-///
-/// # Errors
-/// [`DiskError`] if a file operation fails.
-pub(crate) fn rebuild_aborted_txns(
-    file: &Arc<SegmentFiles>,
-    size_bytes: u32,
-) -> Result<Vec<AbortedTxn>, DiskError> {
-    replay_segment(&mut read_producers_at_base(file)?, file, size_bytes)
-}
-
-/// Applies the batches before the first corrupt header to `producers`, and returns the transactions that they abort.
+/// Applies the batches from the offset `from` to the first corrupt header to `producers`, and returns the
+/// transactions that they abort.
 pub(crate) fn replay_segment(
     producers: &mut ProducerTable,
     file: &Arc<SegmentFiles>,
     size_bytes: u32,
+    from: Offset,
 ) -> Result<Vec<AbortedTxn>, DiskError> {
     let mut aborted = Vec::new();
     for_each_header(file, size_bytes, |position, header| {
-        aborted.extend(replay_batch(producers, file, position, header)?);
+        if header.base_offset >= from && header.has_producer_id() {
+            aborted.extend(replay_batch(producers, file, position, header)?);
+        }
         Ok(())
     })?;
     Ok(aborted)
@@ -102,7 +96,7 @@ pub(crate) fn read_producers_at_base(file: &SegmentFiles) -> Result<ProducerTabl
 }
 
 /// Applies the batch at `position` to `producers`, and returns the transaction it aborts, if any.
-pub(crate) fn replay_batch(
+fn replay_batch(
     producers: &mut ProducerTable,
     file: &Arc<SegmentFiles>,
     position: u32,
@@ -112,8 +106,5 @@ pub(crate) fn replay_batch(
         true => read_batch(file, position, header)?,
         false => Bytes::new(),
     };
-    let completed = producers.apply(header, parse_txn_marker(header, || control));
-    Ok(completed.and_then(|(completed, last_stable_offset)| {
-        AbortedTxn::from_completed(&completed, last_stable_offset)
-    }))
+    Ok(producers.apply(header, parse_txn_marker(header, || control)))
 }

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use super::foreign_records::skip_batches;
 use crate::error::{DiskError, IoContext};
 use crate::formats::file_names::{
     CLEANED_SUFFIX, DELETED_SUFFIX, DELETION_MARK_PREFIX, EPOCH_CHECKPOINT, FileKind, SWAP_SUFFIX,
@@ -17,10 +18,6 @@ use crate::optional_files::remove_if_exists;
 use crate::writing::set_aside::SetAsideSegment;
 use ottla_base::common::{CompactSort, IntoBTree, Offset};
 use ottla_base::env::{Dir, DirEntry, Files, OpenMode};
-use ottla_protocol::batch::BatchHeader;
-
-/// The read-ahead size for batch headers.
-const WINDOW_BYTES: usize = 64 << 10;
 
 /// The contents of a partition directory, ordered by offset.
 #[derive(Debug, Default)]
@@ -118,13 +115,11 @@ fn remove_obsolete_files(
             false => cleaned.contains(&swap),
         })
     };
-    let is_obsolete = |name: &str| match ListedSegment::parse(name) {
-        // Kafka has deleted and compacted segments without a look at the list.
-        Some(_) => written_by_kafka,
-        None => {
-            [CLEANED_SUFFIX, DELETED_SUFFIX, TMP_SUFFIX].iter().any(|it| name.ends_with(it))
-                || name.starts_with(DELETION_MARK_PREFIX)
-        }
+    let is_obsolete = |name: &str| {
+        let is_temporary = name.ends_with(TMP_SUFFIX) && ListedSegment::parse(name).is_none();
+        is_temporary
+            || [CLEANED_SUFFIX, DELETED_SUFFIX].iter().any(|it| name.ends_with(it))
+            || name.starts_with(DELETION_MARK_PREFIX)
     };
     let mut names = Vec::with_capacity(listed.len());
     // `.cleaned` files are removed last: they are the evidence that the swap had not begun.
@@ -177,19 +172,11 @@ fn finish_swaps(files: &Files, dir: &Path, names: &mut Vec<String>) -> Result<()
 /// Returns the offset after the last batch of a `.swap` segment.
 fn read_next_offset(files: &Files, path: &Path, base_offset: Offset) -> Result<Offset, DiskError> {
     let file = files.open(path, OpenMode::Read).context("open", path)?;
-    let mut window = vec![0; WINDOW_BYTES];
-    let mut position = 0;
     let mut next = base_offset + 1;
-    loop {
-        let read = file.read_at(&mut window, position).context("read", path)?;
-        let mut cursor = 0;
-        while let Ok(header) = BatchHeader::parse(&window[cursor.min(read)..read]) {
-            next = header.next_offset();
-            cursor += header.size_bytes();
-        }
-        if cursor == 0 {
-            return Ok(next);
-        }
-        position += cursor as u64;
-    }
+    let skipping = skip_batches(&file, |header| {
+        next = header.next_offset();
+        true
+    });
+    skipping.context("read", path)?;
+    Ok(next)
 }

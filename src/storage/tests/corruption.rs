@@ -2,6 +2,7 @@
 //! unreadable data must be reported, and rebuildable files must be rebuilt.
 
 use crate::CompactedAgainst;
+use crate::LockedDir;
 use std::path::PathBuf;
 
 use crate::directory::log_dir::LogDirOptions;
@@ -11,7 +12,7 @@ use crate::testing::{
     EPOCH, NOW, TestDisk, abort_marker_offsets, append, batch, contents, decode_records, fill,
     marker, partition, producer_batch, row, small_config,
 };
-use crate::{LoadLogsParams, Log, LogConfig, LogDir, LogDirError, LogDirOwner, StorageError};
+use crate::{LoadLogsParams, Log, LogConfig, LogDirError, LogDirOwner, StorageError};
 use ottla_base::common::{BrokerId, LeaderEpoch, Offset, TopicPartition, VerificationGuard};
 
 /// A copy of all files in a log directory after a shutdown.
@@ -255,7 +256,9 @@ fn only_client_appends_are_rejected_and_only_while_below_the_reserve() {
     let identity = LogDirOwner { cluster_id: None, node_id: BrokerId(1) };
     let options = LogDirOptions { reserve_bytes: Some(10_000), ..Default::default() };
     let random = ottla_base::env::Random::seeded(1);
-    let dir = LogDir::open(&disk.files, &random, &disk.path, &identity, &options).unwrap();
+    let dir = LockedDir::acquire(&disk.files, &disk.path, &identity)
+        .and_then(|it| it.open(&random, &identity, &options))
+        .unwrap();
     let mut log = disk.create(&dir);
     let single = batch(&[(NOW, "0123456789")]);
     let size = single.bytes.len() as u64;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::LockedDir;
 use crate::startup::load_dir::LoadedLog;
 use crate::testing::{
     EPOCH, NOW, TestDisk, append, batch, fill, partition, producer_batch, row, small_config,
@@ -18,7 +19,9 @@ fn open_error(disk: &TestDisk, cluster: &str, node: i32) -> LogDirError {
     let cluster_id = Some(cluster.to_owned());
     let owner = LogDirOwner { cluster_id, node_id: BrokerId(node) };
     let options = LogDirOptions::default();
-    match LogDir::open(&disk.files, &Random::seeded(1), &disk.path, &owner, &options) {
+    match LockedDir::acquire(&disk.files, &disk.path, &owner)
+        .and_then(|it| it.open(&Random::seeded(1), &owner, &options))
+    {
         Err(StorageError::LogDir(rejection)) => rejection,
         Err(error) => panic!("{error}"),
         Ok(_) => panic!("opened"),
@@ -69,7 +72,9 @@ fn identity_survives_restarts() {
     let fresh = LogDirOwner { cluster_id: None, node_id: BrokerId(1) };
     let open = || {
         let random = Random::seeded(5);
-        LogDir::open(&disk.files, &random, &disk.path, &fresh, &LogDirOptions::default()).unwrap()
+        LockedDir::acquire(&disk.files, &disk.path, &fresh)
+            .and_then(|it| it.open(&random, &fresh, &LogDirOptions::default()))
+            .unwrap()
     };
     let dir = open();
     let cluster = dir.cluster_id().to_owned();

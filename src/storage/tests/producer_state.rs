@@ -175,15 +175,15 @@ fn a_transaction_is_open_until_its_marker_is_committed() {
     );
     assert_eq!(producers.first_unstable_offset(4), Some(0));
     let (end, marker) = marker_header(4, 1, 0, false);
-    let (completed, stable) = producers.apply(&end, marker).expect("a transaction was open");
-    assert_eq!((completed.first_offset, completed.last_offset, completed.committed), (0, 4, false));
-    assert_eq!(stable, 2, "the other one is still open");
+    let aborted = producers.apply(&end, marker).expect("a transaction was open");
+    assert_eq!((aborted.first_offset, aborted.last_offset), (0, 4));
+    assert_eq!(aborted.last_stable_offset, 2, "the other one is still open");
     assert_eq!(producers.first_unstable_offset(4), Some(0), "the marker is not committed");
     assert_eq!(producers.first_unstable_offset(5), Some(2));
     let (end, marker) = marker_header(5, 2, 0, true);
-    assert_eq!(producers.apply(&end, marker).expect("a transaction was open").1, 6);
+    assert_eq!(producers.apply(&end, marker), None, "it is committed");
     assert_eq!(producers.first_unstable_offset(6), None);
-    let (end, marker) = marker_header(6, 2, 0, true);
+    let (end, marker) = marker_header(6, 2, 0, false);
     assert_eq!(producers.apply(&end, marker), None, "none was open");
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::testing::{NOW, TestDisk, fill, small_config};
+use crate::testing::{NOW, TestDisk, append, fill, producer_batch, small_config};
 use crate::{CompactedAgainst, CutCause, LoadedLog, Log, LogConfig, LogDir};
 use ottla_base::common::Offset;
 use ottla_base::env::OpenMode;
@@ -118,7 +118,7 @@ fn the_sweep_of_each_change_of_the_segments_leaves_no_loss() {
             drop((dir, log));
             case.restart(&disk.sim);
             let loaded = disk.load(&disk.open().unwrap(), None).logs.remove(0);
-            assert_eq!((loaded.log.lost_start(), loaded.log.lost_from()), (None, None));
+            assert_eq!((loaded.log.lost_start(), loaded.log.findings.lost_from), (None, None));
         });
     }
 }
@@ -133,7 +133,7 @@ fn a_power_loss_does_not_bring_the_entry_of_lost_bytes_back() {
         disk.files.open(&segment(&disk, 14), OpenMode::ReadWrite).unwrap().sync_data().unwrap();
         drop(load_after_kill(&disk));
         disk.sim.crash(seed);
-        assert_eq!(load_after_kill(&disk).log.flushed_end_at_start(), 14, "seed {seed}");
+        assert_eq!(load_after_kill(&disk).log.findings.flushed_end, 14, "seed {seed}");
     }
 }
 
@@ -163,4 +163,26 @@ fn the_copy_of_a_move_is_damaged_by_the_loss_of_its_first_segment() {
     disk.files.rename(&disk.path.join("orders-0"), &future).unwrap();
     let loaded = load_after_kill(&disk);
     assert_eq!((loaded.is_future, loaded.damaged_from), (true, Some(0)));
+}
+
+#[test]
+fn a_lost_segment_is_patched_only_if_a_snapshot_after_it_has_the_producers() {
+    // The segments are 0, 7 and 14.
+    for (recovery_point, has_snapshot) in [(20, true), (10, true), (0, true), (10, false)] {
+        let disk = TestDisk::new(small_config());
+        let dir = disk.open().unwrap();
+        let mut log = disk.create(&dir);
+        append(&mut log, &producer_batch(1, 0, 0, 1, false)).unwrap();
+        fill(&mut log, 19);
+        log.flush().unwrap();
+        drop((dir, log));
+        disk.write_checkpoint("recovery-point-offset-checkpoint", recovery_point);
+        remove_segment(&disk, 7);
+        if !has_snapshot {
+            disk.files.remove_file(&segment(&disk, 14).with_extension("snapshot")).unwrap();
+        }
+        let loaded = load_after_kill(&disk);
+        let expected = (20, (!has_snapshot).then_some(7));
+        assert_eq!((loaded.log.end_offset(), loaded.damaged_from), expected, "{recovery_point}");
+    }
 }

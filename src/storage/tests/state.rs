@@ -67,6 +67,16 @@ fn a_log_that_has_vanished_stays_damaged() {
 }
 
 #[test]
+fn a_log_that_has_vanished_is_missed_after_a_crash_too() {
+    let (disk, dir, log) = cleaned_log();
+    dir.write_checkpoints([row(&log)]).unwrap();
+    drop((dir, log));
+    disk.sim.kill();
+    disk.files.remove_dir_all(&disk.path.join("orders-0")).unwrap();
+    assert_eq!(disk.load(&disk.open().unwrap(), None).maybe_vanished, [partition()]);
+}
+
+#[test]
 fn a_copy_by_hard_links_keeps_its_state() {
     let (disk, _dir, mut log) = cleaned_log();
     let [path, copy] = ["orders-0/partition.metadata", "copy"].map(|name| disk.path.join(name));
@@ -136,7 +146,9 @@ fn the_sweep_of_a_migration_brings_no_repaired_damage_back() {
         case.end(&disk.sim);
         let Some((mut loaded, dir)) = result.ok().filter(|_| disk.sim.has_power()) else { return };
         let log = &mut loaded.logs[0].log;
-        let is_repaired = case.ending == Ending::Continuation;
+        // A disk without room for the migration leaves it to the next startup.
+        let is_migrated = !disk.files.try_exists(&disk.path.join(".ottla_damaged")).unwrap();
+        let is_repaired = case.ending == Ending::Continuation && is_migrated;
         if is_repaired {
             log.set_damaged_from(None);
             log.store_state().unwrap();

@@ -49,7 +49,7 @@ impl Log {
         gaps: &SourceGaps,
         now_ms: i64,
     ) -> Result<(), DiskError> {
-        self.append_batches(batches, LeaderEpoch(i32::MAX), gaps, now_ms)
+        self.append_replicated(batches, LeaderEpoch(i32::MAX), gaps, now_ms)
     }
 
     /// Whether the log can start elsewhere without giving up a record.
@@ -108,27 +108,19 @@ impl Log {
         gaps: &SourceGaps,
         now_ms: i64,
     ) -> Result<(), DiskError> {
-        let result = self.append_batches(batches, leader_epoch, gaps, now_ms);
+        let result = self.append_batches(batches.clone(), leader_epoch, gaps, now_ms);
         match &result {
             Ok(()) => self.dir.reserve.report_if_recovered(),
-            Err(error) => self.dir.reserve.report_if_full(error),
+            Err(error) => {
+                // The batch after a gap may have failed.
+                self.epochs.truncate_from_end(self.end_offset);
+                self.dir.reserve.report_if_full(error);
+            }
         }
         result
     }
 
     fn append_batches(
-        &mut self,
-        batches: &Bytes,
-        epoch_max: LeaderEpoch,
-        gaps: &SourceGaps,
-        now_ms: i64,
-    ) -> Result<(), DiskError> {
-        let result = self.try_append_batches(batches.clone(), epoch_max, gaps, now_ms);
-        // The batch after a gap may have failed.
-        result.inspect_err(|_| self.epochs.truncate_from_end(self.end_offset))
-    }
-
-    fn try_append_batches(
         &mut self,
         mut batches: Bytes,
         epoch_max: LeaderEpoch,

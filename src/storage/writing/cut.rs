@@ -5,7 +5,7 @@
 
 use super::local_base::LocalBase;
 use super::log::Log;
-use crate::error::DiskError;
+use crate::error::{DiskError, unless_corrupt};
 use crate::reading::view::LogView;
 use crate::segments::batch_reader::HeaderReader;
 use ottla_base::common::Offset;
@@ -140,11 +140,8 @@ impl Log {
         if offset <= local_start || offset >= self.end_offset {
             return Ok(offset);
         }
-        match self.batches_end_below(offset) {
-            // The read that comes to those batches has them repaired.
-            Err(error) if error.is_corruption() => Ok(offset),
-            result => Ok(result?.max(local_start)),
-        }
+        // The read that comes to corrupt batches has them repaired.
+        Ok(unless_corrupt(self.batches_end_below(offset))?.unwrap_or(offset).max(local_start))
     }
 
     /// Where the records below `offset` end, or else the log's start. A batch goes as a whole, so a gap

@@ -3,32 +3,29 @@
 
 use super::log::Log;
 use crate::error::DiskError;
-use crate::formats::file_names::FileKind;
 use crate::startup::losses::Loss;
 use ottla_base::common::Offset;
 
 #[derive(Default)]
-pub(super) struct StartupFindings {
+pub(crate) struct StartupFindings {
     pub follows_crash: bool,
     pub has_cut_torn_write: bool,
     pub gap_before_last_batch: Option<Offset>,
     pub lost_start: Option<Offset>,
-    /// See [`Log::lost_from`].
+    /// From where the log has to be fetched again, for what it lacks of its list of segments.
     pub lost_from: Option<Offset>,
-    /// See [`Log::flushed_end_at_start`].
+    /// The records below this were flushed, by the recovery point or by the list of segments.
     pub flushed_end: Offset,
     /// The files have less than the list of segments says.
     pub has_losses: bool,
+    /// A snapshot or a mark had the producers up to here, and the rest was read from the segments.
+    pub replayed_from: Offset,
 }
 
 impl Log {
     /// Whether the log was opened after an unclean shutdown, which may have cost its unflushed records.
     pub fn follows_crash(&self) -> bool {
         self.findings.follows_crash
-    }
-
-    pub(crate) fn has_losses(&self) -> bool {
-        self.findings.has_losses
     }
 
     /// Whether the startup has cut bytes from the log's end. A power loss may have taken the note of
@@ -43,16 +40,6 @@ impl Log {
         self.findings.lost_start
     }
 
-    /// From where the log has to be fetched again, for what it lacks of its list of segments.
-    pub(crate) fn lost_from(&self) -> Option<Offset> {
-        self.findings.lost_from
-    }
-
-    /// The records below this were flushed, by the recovery point or by the list of segments.
-    pub(crate) fn flushed_end_at_start(&self) -> Offset {
-        self.findings.flushed_end
-    }
-
     pub(super) fn take_up_loss(&mut self, loss: Loss) {
         let from = match loss {
             Loss::Start(_) => None,
@@ -64,13 +51,16 @@ impl Log {
         self.findings.has_losses = true;
     }
 
-    /// Returns `from`, unless a repair can fill the hole while the log serves the rest.
+    /// Returns `from`, unless a repair can fill the hole while the log serves the rest. A repair changes no
+    /// producer. So if `10..20` is gone and they were replayed from 0, a transaction whose marker is at 15 would stay open.
     fn take_up_hole(&self, from: Offset) -> Option<Offset> {
         let file = &self.sealed[self.sealed.partition_point(|it| it.next_base_offset <= from)].file;
-        let reason = format!("the segment with the offsets from {from} on is gone or too short");
-        let error = DiskError::corrupt(&file.path(FileKind::Log), reason);
+        let reason = format!(
+            "the segment with the offsets from {from} on is gone or too short; see docs/reference/files.md#gaps"
+        );
+        let error = DiskError::corrupt(&self.location.dir(), reason);
         // Without compaction, the gap shows just what is missing.
-        if self.is_never_compacted() {
+        if self.is_never_compacted() && from < self.findings.replayed_from {
             file.report_corruption(&error);
             return None;
         }

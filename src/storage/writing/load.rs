@@ -23,7 +23,7 @@ use crate::segments::batch_reader::{HeaderReader, find_batch, for_each_header};
 use crate::segments::sealed_segment::SealedSegment;
 use crate::segments::segment::{ActiveSegment, SegmentIndexes};
 use crate::segments::segment_files::SegmentFiles;
-use crate::startup::losses::{self, Loss, Shutdown};
+use crate::startup::losses::{self, Loss, Shutdown, flushed_base_after};
 use crate::startup::reindex::{ReindexedSegment, rebuild_indexes};
 use crate::startup::startup_cleanup::{FoundSegment, PartitionDirListing, clean_up_and_list};
 use ottla_base::common::{EpochStarts, Offset};
@@ -74,6 +74,9 @@ impl LogLoader {
         let (files, dir) = (&self.dir.files, &self.partition_dir);
         let mut listing = clean_up_and_list(files, dir, entries, self.written_by_kafka)?;
         let losses = self.find_losses(&listing);
+        let base_after = |loss| flushed_base_after(&listing.segment_list, &listing.segments, loss);
+        let scan_from =
+            losses.iter().copied().filter_map(base_after).max().max(self.recovery_point);
         let first = listing.segments.first().map(|it| it.base_offset);
         let mut log = match first {
             Some(base_offset) => self.empty_log(base_offset),
@@ -86,7 +89,7 @@ impl LogLoader {
         if let Some(first) = first {
             log.findings.follows_crash = !self.had_clean_shutdown;
             log.findings.lost_start = self.find_lost_start(first, &losses);
-            self.open_segments(&mut log, listing)?;
+            self.open_segments(&mut log, listing, scan_from.unwrap_or(0))?;
         }
         log.assume_inexact_epochs();
         // Recovery may have cut flushed bytes that have gone bad.
@@ -97,7 +100,12 @@ impl LogLoader {
         Ok(log)
     }
 
-    fn open_segments(&self, log: &mut Log, listing: PartitionDirListing) -> Result<(), DiskError> {
+    fn open_segments(
+        &self,
+        log: &mut Log,
+        listing: PartitionDirListing,
+        scan_from: Offset,
+    ) -> Result<(), DiskError> {
         let first = listing.segments[0].base_offset;
         let epochs =
             if listing.has_epoch_checkpoint { read_epochs(&self.partition_dir)? } else { None };
@@ -107,7 +115,7 @@ impl LogLoader {
         if self.had_clean_shutdown {
             self.open_clean(log, &listing, has_epochs)?;
         } else {
-            self.recover(log, listing, has_epochs)?;
+            self.recover(log, listing, has_epochs, scan_from)?;
         }
         self.restore_start_offset(log)?;
         log.drop_txns_of_unknown_origin(self.now_ms)?;
@@ -233,8 +241,7 @@ impl LogLoader {
     }
 
     pub(super) fn segment_files(&self, base_offset: Offset) -> Arc<SegmentFiles> {
-        let cache = self.dir.fd_cache.clone();
-        SegmentFiles::new(self.dir.files.clone(), self.location.clone(), base_offset, cache)
+        SegmentFiles::new(&self.dir.files, &self.location, base_offset, &self.dir.fd_cache, "")
     }
 
     pub(super) fn is_never_compacted(&self) -> bool {

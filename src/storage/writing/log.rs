@@ -24,7 +24,7 @@ use crate::formats::producer_snapshot;
 use crate::formats::segment_list::ListedSegment;
 use crate::segments::fd_cache::FdCache;
 use crate::segments::sealed_segment::SealedSegment;
-use crate::segments::segment::{ActiveSegment, BatchBounds, SEGMENT_BYTES_MAX};
+use crate::segments::segment::{ActiveSegment, SEGMENT_BYTES_MAX};
 use crate::segments::segment_files::SegmentFiles;
 use ottla_base::common::{LeaderEpoch, NO_TIMESTAMP, Offset, VerificationGuard};
 use ottla_base::env::{Files, OpenMode, Random};
@@ -139,7 +139,7 @@ pub struct Log {
     pub(super) segment_list: Vec<ListedSegment>,
     pub(super) start_offset: Offset,
     pub(super) end_offset: Offset,
-    pub(super) findings: StartupFindings,
+    pub(crate) findings: StartupFindings,
     pub(super) durability: Durability,
     /// The recovery point with which the log was opened or restored, or the end of a corrupt segment. While an empty
     /// segment starts there, recovery need not scan the one before, which would bring forgotten producers back or cut it.
@@ -421,18 +421,12 @@ impl Log {
         marker: Option<EndTxnMarker>,
         config: &LogConfig,
     ) {
-        self.active.index_batch(
-            &BatchBounds::from(header),
-            header.size_bytes() as u32,
-            config.index_interval_bytes,
-        );
+        self.active.index_batch(header, config.index_interval_bytes);
         self.end_offset = header.next_offset();
         self.epochs.assign(header.leader_epoch, header.base_offset);
         self.active.write_full_index_chunks(&self.dir.files);
         self.preallocate(config);
-        if let Some((completed, last_stable_offset)) = self.producers.apply(header, marker) {
-            self.active.index_completed_txn(&completed, last_stable_offset);
-        }
+        self.active.index_aborted_txn(self.producers.apply(header, marker));
     }
 
     /// Applies Kafka's rules: roll when the segment or an index is full, when relative offsets
@@ -528,8 +522,7 @@ impl Log {
     }
 
     pub(crate) fn segment_files(&self, base_offset: Offset) -> Arc<SegmentFiles> {
-        let (files, cache) = (self.dir.files.clone(), self.dir.fd_cache.clone());
-        SegmentFiles::new(files, self.location.clone(), base_offset, cache)
+        SegmentFiles::new(&self.dir.files, &self.location, base_offset, &self.dir.fd_cache, "")
     }
 
     pub(super) fn random_jitter_ms(&self) -> i64 {

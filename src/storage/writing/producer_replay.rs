@@ -1,17 +1,15 @@
 //! Rebuilding a log's producer state from a snapshot and the batches around it.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use super::log::Log;
 use super::producer_state::{BATCHES_RETAINED, ProducerTable};
-use crate::error::{DiskError, IoContext};
+use crate::error::{DiskError, IoContext, unless_corrupt};
 use crate::formats::file_names::{FileKind, segment_file_name};
 use crate::formats::producer_snapshot;
 use crate::optional_files::read_entry;
-use crate::segments::batch_reader::{HeaderReader, for_each_header};
-use crate::segments::segment_files::SegmentFiles;
-use crate::startup::reindex::replay_batch;
+use crate::segments::batch_reader::HeaderReader;
+use crate::startup::reindex::replay_segment;
 use ottla_base::common::{NO_OFFSET, Offset};
 use ottla_base::env::Dir;
 
@@ -48,11 +46,12 @@ pub(super) fn rebuild_producers(
         log.dir.files.remove_file(&path).context("remove", &path)?;
     }
     let from = log.producers.end_offset;
+    log.findings.replayed_from = from;
     if from < log.end_offset {
-        let sealed = log.sealed.iter().filter(|s| s.next_base_offset > from);
-        let mut segments: Vec<_> = sealed.map(|s| (s.file.clone(), s.size_bytes)).collect();
-        segments.push((log.active.file.clone(), log.active.size_bytes));
-        segments.iter().try_for_each(|(file, size)| replay_segment(log, file, *size, from))?;
+        for segment in log.sealed.iter().filter(|it| it.next_base_offset > from) {
+            replay_segment(&mut log.producers, &segment.file, segment.size_bytes, from)?;
+        }
+        replay_segment(&mut log.producers, &log.active.file, log.active.size_bytes, from)?;
     }
     log.producers.end_offset = log.end_offset;
     Ok(())
@@ -83,46 +82,19 @@ fn restore_recent_batches(log: &mut Log, snapshot_offset: Offset) -> Result<(), 
     }
     let mut tail = ProducerTable::new(NO_OFFSET);
     for (file, position, end) in segments.into_iter().rev() {
-        apply_data_batches(&mut tail, HeaderReader::new(&file, position, end)?, snapshot_offset)?;
+        let mut headers = HeaderReader::new(&file, position, end)?;
+        // A fetch of corrupt bytes reports them; here they only limit the lookback.
+        while let Some((_, header)) = unless_corrupt(headers.next())?.flatten()
+            && header.base_offset < snapshot_offset
+        {
+            if !header.is_control() {
+                tail.apply(&header, None);
+            }
+        }
         file.close();
     }
     log.producers.adopt_recent_batches(&tail);
     Ok(())
-}
-
-fn apply_data_batches(
-    tail: &mut ProducerTable,
-    mut headers: HeaderReader,
-    until: Offset,
-) -> Result<(), DiskError> {
-    loop {
-        match headers.next() {
-            Ok(Some((_, header))) if header.base_offset < until => {
-                if !header.is_control() {
-                    tail.apply(&header, None);
-                }
-            }
-            Ok(_) => return Ok(()),
-            // A fetch of these bytes reports the corruption; here it only limits the lookback.
-            Err(error) if error.is_corruption() => return Ok(()),
-            Err(error) => return Err(error),
-        }
-    }
-}
-
-fn replay_segment(
-    log: &mut Log,
-    file: &Arc<SegmentFiles>,
-    size_bytes: u32,
-    from: Offset,
-) -> Result<(), DiskError> {
-    for_each_header(file, size_bytes, |position, header| {
-        if header.base_offset < from || !header.has_producer_id() {
-            return Ok(());
-        }
-        replay_batch(&mut log.producers, file, position, header).map(drop)
-    })
-    .map(drop)
 }
 
 #[cfg(test)]

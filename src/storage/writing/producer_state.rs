@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use super::mirror::CopiedEnd;
 use crate::error::LogClientError;
+use crate::formats::txn_index::AbortedTxn;
 use ottla_base::common::{
     LeaderEpoch, NO_OFFSET, NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, TxnEnd,
     VerificationGuard,
@@ -158,16 +159,6 @@ impl ProducerEntry {
     }
 }
 
-/// A transaction whose marker has been appended to this log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct CompletedTxn {
-    pub producer_id: ProducerId,
-    pub first_offset: Offset,
-    /// The offset of the marker.
-    pub last_offset: Offset,
-    pub committed: bool,
-}
-
 /// The source of a batch, which determines how it is validated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AppendOrigin {
@@ -200,8 +191,8 @@ pub struct ProducerTable {
     forgotten: BTreeMap<ProducerId, Box<ProducerEntry>>,
     /// The open transactions, by first offset.
     ongoing: BTreeMap<Offset, ProducerId>,
-    /// The completed transactions whose markers are not below the high watermark, by first offset.
-    unreplicated: BTreeMap<Offset, CompletedTxn>,
+    /// The offsets of the markers that are not below the high watermark, by their transactions' first offsets.
+    unreplicated: BTreeMap<Offset, Offset>,
     pub(crate) verifications: BTreeMap<ProducerId, VerificationEntry>,
     /// The offset after the last applied batch.
     pub(crate) end_offset: Offset,
@@ -375,13 +366,12 @@ impl ProducerTable {
         Ok(())
     }
 
-    /// Applies a batch that is in the log. If it is a marker that ends a transaction, returns that
-    /// transaction and the resulting last stable offset.
+    /// Applies a batch that is in the log. Returns the transaction that it aborts, if any.
     pub(crate) fn apply(
         &mut self,
         header: &BatchHeader,
         marker: Option<EndTxnMarker>,
-    ) -> Option<(CompletedTxn, Offset)> {
+    ) -> Option<AbortedTxn> {
         self.end_offset = header.next_offset();
         if !header.has_producer_id() {
             return None;
@@ -400,13 +390,11 @@ impl ProducerTable {
             producer.last_timestamp = header.max_timestamp;
             let first_offset = producer.txn_first_offset.take()?;
             let last_offset = header.last_offset();
-            let committed = marker.commit;
-            return Some(self.complete_txn(CompletedTxn {
-                producer_id,
-                first_offset,
-                last_offset,
-                committed,
-            }));
+            self.ongoing.remove(&first_offset);
+            self.unreplicated.insert(first_offset, last_offset);
+            let last_stable_offset = self.ongoing_offsets().next().unwrap_or(last_offset + 1);
+            let txn = AbortedTxn { producer_id, first_offset, last_offset, last_stable_offset };
+            return (!marker.commit).then_some(txn);
         }
         if header.is_control() {
             return None;
@@ -429,13 +417,6 @@ impl ProducerTable {
         None
     }
 
-    fn complete_txn(&mut self, completed: CompletedTxn) -> (CompletedTxn, Offset) {
-        self.ongoing.remove(&completed.first_offset);
-        self.unreplicated.insert(completed.first_offset, completed);
-        let after = completed.last_offset + 1;
-        (completed, self.ongoing.keys().next().copied().unwrap_or(after))
-    }
-
     /// The first offsets of the open transactions, in ascending order.
     pub(crate) fn ongoing_offsets(&self) -> impl Iterator<Item = Offset> {
         self.ongoing.keys().copied()
@@ -444,11 +425,9 @@ impl ProducerTable {
     /// Returns the first offset of the oldest transaction that is open or whose marker is at or
     /// above `high_watermark`. Completed transactions below the high watermark are dropped.
     pub(crate) fn first_unstable_offset(&mut self, high_watermark: Offset) -> Option<Offset> {
-        self.unreplicated.retain(|_, completed| completed.last_offset >= high_watermark);
-        let first = |offsets: Option<&Offset>| offsets.copied();
-        let ongoing = first(self.ongoing.keys().next());
-        let unreplicated = first(self.unreplicated.keys().next());
-        ongoing.into_iter().chain(unreplicated).min()
+        self.remove_txns_below(high_watermark);
+        let unreplicated = self.unreplicated.keys().next().copied();
+        self.ongoing_offsets().next().into_iter().chain(unreplicated).min()
     }
 
     /// Registers the verification of a transactional append (KIP-890) and returns its guard.
@@ -558,8 +537,8 @@ impl ProducerTable {
         }
     }
 
-    /// Drops the completed transactions below a new log start offset.
-    pub(crate) fn remove_txns_below(&mut self, log_start_offset: Offset) {
-        self.unreplicated.retain(|_, completed| completed.last_offset >= log_start_offset);
+    /// Drops the completed transactions whose markers are below `offset`.
+    pub(crate) fn remove_txns_below(&mut self, offset: Offset) {
+        self.unreplicated.retain(|_, marker_offset| *marker_offset >= offset);
     }
 }

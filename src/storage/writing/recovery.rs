@@ -19,7 +19,7 @@ use crate::formats::file_names::FileKind;
 use crate::optional_files::remove_if_exists;
 use crate::segments::batch_reader::{RecoveryReader, ValidBatch};
 use crate::segments::sealed_segment::SealedSegment;
-use crate::segments::segment::{ActiveSegment, BatchBounds};
+use crate::segments::segment::ActiveSegment;
 use crate::startup::foreign_records;
 use crate::startup::startup_cleanup::{FoundSegment, PartitionDirListing};
 use ottla_base::common::{EpochStarts, Offset};
@@ -56,8 +56,8 @@ impl LogLoader {
         log: &mut Log,
         listing: PartitionDirListing,
         has_epochs: bool,
+        recovery_point: Offset,
     ) -> Result<(), DiskError> {
-        let recovery_point = self.recovery_point.unwrap_or(0);
         let segments = &listing.segments;
         let durable_count = segments
             .partition_point(|segment| segment.base_offset <= recovery_point)
@@ -178,11 +178,7 @@ impl LogLoader {
         let interval_bytes = self.index_interval_bytes();
         let uncleaned_from = self.uncleaned_from().filter(|_| log.copy_id().is_none());
         while let Some(ValidBatch { header, bytes }) = batches.next()? {
-            log.active.index_batch(
-                &BatchBounds::from(&header),
-                header.size_bytes() as u32,
-                interval_bytes,
-            );
+            log.active.index_batch(&header, interval_bytes);
             if self.is_never_compacted() && log.epochs.latest() > Some(header.leader_epoch) {
                 report_falling_epoch(log, header.base_offset);
                 log.epochs.assign(header.leader_epoch, log.epochs.latest_start_offset());
@@ -197,9 +193,7 @@ impl LogLoader {
                 log.durability.note_synced_records(header.next_offset());
             }
             let marker = parse_txn_marker(&header, || Bytes::copy_from_slice(bytes));
-            if let Some((completed, last_stable_offset)) = log.producers.apply(&header, marker) {
-                log.active.index_completed_txn(&completed, last_stable_offset);
-            }
+            log.active.index_aborted_txn(log.producers.apply(&header, marker));
             let has_gap = header.base_offset > log.end_offset;
             log.findings.gap_before_last_batch = has_gap.then_some(log.end_offset);
             log.end_offset = header.next_offset();
@@ -231,8 +225,7 @@ impl LogLoader {
         reached!("recovery past a corrupt batch");
         let reason =
             format!("at byte {byte}, the offsets {offset} to {} are bad", skipped.next_offset - 1);
-        let file = &log.active.file;
-        file.report_corruption(&DiskError::corrupt(&file.path(FileKind::Log), reason));
+        log.active.file.mark_corrupt(reason);
         log.active.skip_bad_bytes(skipped.size_bytes);
         log.end_offset = skipped.next_offset;
         log.verified_from = skipped.next_offset;
@@ -354,8 +347,7 @@ impl LogLoader {
 fn report_falling_epoch(log: &Log, offset: Offset) {
     let previous = log.sealed.last().filter(|_| offset == log.active.base_offset());
     let file = previous.map_or(&log.active.file, |segment| &segment.file);
-    let reason = format!("the leader epoch falls at offset {offset}");
-    file.report_corruption(&DiskError::corrupt(&file.path(FileKind::Log), reason));
+    file.mark_corrupt(format!("the leader epoch falls at offset {offset}"));
 }
 
 /// No CRC covers an offset, so a gap just before the last batch may be that batch's wrong offset: if no

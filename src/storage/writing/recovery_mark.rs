@@ -110,6 +110,7 @@ impl LogLoader {
         }
         // As after a scan, those with old timestamps stay for now, so that they can retry.
         log.producers = ProducerTable::restored(log.end_offset, mark.producers);
+        log.findings.replayed_from = log.end_offset;
         // No snapshot file has them yet.
         log.producers.snapshot_offset = file.base_offset;
         Ok(true)

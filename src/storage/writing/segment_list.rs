@@ -19,6 +19,15 @@ impl Log {
         index.ok().map(|index| self.segment_list[index])
     }
 
+    /// The base offset of the listed segment that has `offset`, or else that offset.
+    pub(crate) fn listed_base_for(&self, offset: Offset) -> Offset {
+        self.segment_list
+            .iter()
+            .map(|it| it.base_offset)
+            .rfind(|it| *it <= offset)
+            .unwrap_or(offset)
+    }
+
     /// The entry that the active segment gets once all that it has now is flushed.
     pub(super) fn active_as_flushed(&self) -> ListedSegment {
         ListedSegment {

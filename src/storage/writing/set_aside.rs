@@ -257,9 +257,8 @@ impl Log {
     }
 
     pub(super) fn cut_files(&self, segment: SetAsideSegment) -> Arc<SegmentFiles> {
-        let (files, cache) = (self.dir.files.clone(), self.dir.fd_cache.clone());
-        let (location, suffix) = (self.location.clone(), segment.label.suffix());
-        SegmentFiles::with_suffix(files, location, segment.base_offset, cache, &suffix)
+        let (dir, suffix) = (&self.dir, segment.label.suffix());
+        SegmentFiles::new(&dir.files, &self.location, segment.base_offset, &dir.fd_cache, &suffix)
     }
 
     /// Whether the log has passed the end of `file` without getting its records back.

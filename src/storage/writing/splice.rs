@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::log::Log;
 use crate::formats::partition_metadata::History;
 use crate::segments::sealed_segment::SealedSegment;
+use ottla_base::common::Offset;
 
 impl Log {
     /// Replaces the sealed segments at `indexes` with others that span the same offsets.
@@ -15,10 +16,10 @@ impl Log {
         self.assert_invariants();
     }
 
-    /// Starts the log with `placeholder`, which stands for its lost first segments.
-    pub(crate) fn cover_lost_start(&mut self, placeholder: Arc<SealedSegment>) {
+    /// Starts the log with `placeholder`, which stands for its lost records from the offset `from` on.
+    pub(crate) fn cover_lost_start(&mut self, from: Offset, placeholder: Arc<SealedSegment>) {
         self.findings.lost_start = None;
-        self.set_start_offset(self.start_offset.min(placeholder.base_offset()));
+        self.set_start_offset(self.start_offset.min(from));
         self.splice_sealed(0..0, &[placeholder]);
     }
 

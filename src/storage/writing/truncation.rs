@@ -17,7 +17,7 @@ use crate::segments::segment_files::SegmentFiles;
 use crate::startup::reindex::{read_producers_at_base, rebuild_indexes};
 use ottla_base::common::Offset;
 use ottla_base::env::OpenMode;
-use ottla_base::reached;
+use ottla_base::{invariant, reached};
 
 /// The properties of a segment that retention decides on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,7 +71,9 @@ impl Log {
         Ok(offset > start)
     }
 
-    fn raise_start_offset(&mut self, offset: Offset) {
+    /// Like [`Self::advance_start_offset`], for an offset within the log.
+    pub fn raise_start_offset(&mut self, offset: Offset) {
+        invariant!(offset <= self.end_offset, "a log would start beyond its end");
         if offset > self.start_offset {
             self.set_start_offset(offset);
             self.epochs.truncate_from_start(offset);
@@ -194,9 +196,11 @@ impl Log {
 
     /// The base offset of the segment that holds `offset`, or of the first one.
     pub fn segment_base_for(&self, offset: Offset) -> Offset {
-        let bases =
-            self.sealed.iter().map(|it| it.base_offset()).chain([self.active.base_offset()]);
-        bases.take_while(|base| *base <= offset).last().unwrap_or(self.first_base_offset())
+        if offset >= self.active.base_offset() {
+            return self.active.base_offset();
+        }
+        let index = self.sealed.partition_point(|it| it.next_base_offset <= offset);
+        self.sealed.get(index).map_or(self.active.base_offset(), |it| it.base_offset())
     }
 
     /// The base offset of the first sealed segment that was not flushed at `recovery_point` and ends

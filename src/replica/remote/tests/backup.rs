@@ -472,11 +472,14 @@ const DAMAGES: [fn(&Files); 2] = [
 ];
 
 #[tokio::test(start_paused = true)]
-async fn uploaded_records_that_a_recovery_takes_for_a_torn_write_come_back() {
+async fn uploaded_records_that_a_recovery_finds_corrupt_or_missing_come_back() {
     for damage in DAMAGES {
         let it = setup("delete").start().await;
         it.write("abcdefgh").await;
-        assert_eq!(it.restart_after_kill(damage).read(0).await, "abcdefgh");
+        let it = it.restart_after_kill(damage);
+        let repairer = it.node.replicas.repairer.clone();
+        it.node.env.tasks.spawn_data(repairer.run(Box::new(|_| unreachable!("it has no peer"))));
+        assert_eq!(it.read(0).await, "abcdefgh");
     }
 }
 
