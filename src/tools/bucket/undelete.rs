@@ -156,6 +156,7 @@ async fn find_topic(
         replication_factor: topic.replication_factor(),
         leader_epoch: manifests().map(|it| it.stamp.leader_epoch).fold(0, i32::max),
         offsets: manifests().map(|it| it.start_offset..it.end_offset).collect(),
+        epoch_starts: manifests().map(Manifest::epoch_starts).collect(),
         settings: settings_of(&image, topic, &partitions),
         commits,
     };

@@ -7,11 +7,14 @@ use kafka_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
 
-use crate::admin::{Admin, RequestTarget, topic_name};
+use crate::admin::{Admin, RequestTarget, by_topic};
 use ottla_base::common::{Offset, TopicPartition};
 use ottla_protocol::batch::batches;
 use ottla_protocol::messages::fetch::EpochStart;
 use ottla_protocol::messages::ottla_mirror::MirrorAppend;
+
+/// The fetcher's other partitions wait meanwhile. The starts of earlier epochs stay unknown.
+const REQUESTS_MAX: usize = 64;
 
 /// Goes back from the last batch's epoch. Each answer tells its start, and the epoch before it.
 pub struct EpochSearch<'a> {
@@ -72,26 +75,22 @@ pub fn find_epoch_starts(
     leader: i32,
     mut searches: BTreeMap<TopicPartition, EpochSearch<'_>>,
 ) {
-    loop {
+    for _ in 0..REQUESTS_MAX {
         searches.retain(|_, it| it.epoch.is_some());
         if searches.is_empty() {
             return;
         }
-        let mut topics: Vec<OffsetForLeaderTopic> = Vec::new();
-        for (name, search) in &searches {
-            let row = OffsetForLeaderPartition::default()
+        let row = |name: &TopicPartition| {
+            OffsetForLeaderPartition::default()
                 .with_partition(name.partition)
-                .with_current_leader_epoch(search.source_epoch)
-                .with_leader_epoch(search.epoch.map_or(-1, |it| it - 1));
-            match topics.last_mut().filter(|it| **it.topic == *name.topic) {
-                Some(topic) => topic.partitions.push(row),
-                None => topics.push(
-                    OffsetForLeaderTopic::default()
-                        .with_topic(topic_name(&name.topic))
-                        .with_partitions(vec![row]),
-                ),
-            }
-        }
+                .with_current_leader_epoch(searches[name].source_epoch)
+                .with_leader_epoch(searches[name].epoch.map_or(-1, |it| it - 1))
+        };
+        let topics = by_topic(searches.keys(), row)
+            .map(|(name, rows)| {
+                OffsetForLeaderTopic::default().with_topic(name).with_partitions(rows)
+            })
+            .collect();
         let request =
             OffsetForLeaderEpochRequest::default().with_replica_id((-1).into()).with_topics(topics);
         let Ok(response) = source.send(RequestTarget::Node(leader), &request) else { return };

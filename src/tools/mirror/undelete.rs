@@ -25,11 +25,12 @@ use crate::admin::{
     set_config, single_result, str_bytes,
 };
 use crate::{Exception, Output, ToolError, ToolResult, ensure};
-use ottla_base::common::{IntoBTree, Offset, TopicPartition, quoted};
+use ottla_base::common::{EpochStarts, IntoBTree, Offset, TopicPartition, quoted};
 use ottla_config::Moment;
 use ottla_metadata::REMOTE_STORAGE_KEY;
 use ottla_protocol::batch::batches;
 use ottla_protocol::error::ErrorCode;
+use ottla_protocol::messages::fetch::EpochStart;
 use ottla_protocol::messages::ottla_mirror::*;
 
 /// Each holds a chunk in memory.
@@ -51,6 +52,7 @@ pub struct PastTopic {
     pub leader_epoch: i32,
     /// Those of each partition.
     pub offsets: Vec<Range<Offset>>,
+    pub epoch_starts: Vec<EpochStarts>,
     pub settings: BTreeMap<String, String>,
     /// By group and partition.
     pub commits: BTreeMap<(String, i32), Commit>,
@@ -351,6 +353,7 @@ impl Filler<'_> {
                     chunk = batches_from(&read(index, end_offset)?, end_offset);
                 }
                 append.batches = first_batches(&chunk);
+                append.epoch_starts = EpochStart::list_of(&topic.epoch_starts[index]);
             }
             let size_bytes = append.batches.len();
             position = self.append(&name, append)?;
