@@ -39,7 +39,7 @@ pub fn check_tombstones(files: &Files, dir: &NodeDir) -> ToolResult {
     Ok(())
 }
 
-fn sorted_entries(files: &Files, dir: &Path, is_wanted: impl Fn(&str) -> bool) -> Vec<PathBuf> {
+pub fn sorted_entries(files: &Files, dir: &Path, is_wanted: impl Fn(&str) -> bool) -> Vec<PathBuf> {
     let entries = files.list(dir).unwrap_or_default().into_iter();
     let mut paths: Vec<_> =
         entries.filter(|it| is_wanted(&it.name)).map(|it| dir.join(it.name)).collect();

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use super::groups::sorted_entries;
 use super::replacement::{self, BackupKind};
 use crate::storage::directory::read_meta_properties;
 use crate::storage::random_uuid;
@@ -16,7 +17,9 @@ use ottla_base::env::Files;
 use ottla_config::METADATA_DIR_NAME;
 use ottla_metadata::{Image, Publisher};
 use ottla_quorum::StoredLog;
-use ottla_storage::{LockedDir, LogDirError, LogDirOwner, MetaProperties, StorageError};
+use ottla_storage::{
+    LockedDir, LogDirError, LogDirOwner, MetaProperties, SEGMENT_LIST_PREFIX, StorageError,
+};
 
 /// A log directory or `metadata.log.dir`.
 pub struct NodeDir {
@@ -77,6 +80,15 @@ impl NodeDir {
     pub fn remove_clean_shutdown_marker(&self) -> ToolResult {
         let removed = self.locked.as_ref().map(LockedDir::remove_clean_shutdown_marker);
         removed.unwrap_or(Ok(())).map_err(|error| self.error(error))
+    }
+
+    /// Kafka would compact and delete segments without a look at these. If Ottla's first start after
+    /// that is interrupted, its second would take them for lost.
+    pub fn remove_segment_lists(&self, files: &Files) -> ToolResult {
+        let logs = sorted_entries(files, &self.path, |_| true);
+        let is_entry = |name: &str| name.starts_with(SEGMENT_LIST_PREFIX);
+        let mut entries = logs.iter().flat_map(|log| sorted_entries(files, log, is_entry));
+        entries.try_for_each(|path| files.remove_file(&path)).map_err(|error| self.error(error))
     }
 }
 

@@ -58,6 +58,7 @@ pub fn run(options: &ExportOptions, files: &Files, out: &mut Output) -> ToolResu
 
     // All checks have passed. The first write follows.
     unclean_dirs.iter().try_for_each(|dir| dir.remove_clean_shutdown_marker())?;
+    dirs.iter().try_for_each(|dir| dir.remove_segment_lists(files))?;
     let backups = replacement::replace_metadata(files, &dirs, &cluster, &snapshot)?;
 
     let topic_count = cluster.image.topics().len();

@@ -429,3 +429,12 @@ fn evicted_records_are_refused_and_a_whole_tiered_topic_becomes_a_plain_one() {
     assert_eq!(whole.snapshot("/1"), plain.snapshot("/1"));
     assert!(!whole.files.try_exists("/1/.ottla-remote-cache".as_ref()).unwrap());
 }
+
+#[test]
+fn the_lists_of_segments_go_because_kafka_would_not_keep_them_true() {
+    let disk = Disk::with_single_node(33);
+    disk.write("/1/t-0/.ottla_segment_0_5_400.tmp", "");
+    disk.export("/1").unwrap();
+    assert!(!disk.exists("/1/t-0/.ottla_segment_0_5_400.tmp"));
+    assert!(disk.exists("/1/t-0/00000000000000000000.log"));
+}
