@@ -104,5 +104,7 @@ fn simulation_of_many_clusters() {
     let coverage = search(seeds, time);
     println!("{coverage}");
     assert!(coverage.seed_count > 0, "no seed has run");
-    assert!(coverage.failures.is_empty(), "replay a seed with OTTLA_SIM_SEEDS=SEED..SEED+1");
+    if !coverage.failures.is_empty() {
+        seed_thread::fail("replay a seed with OTTLA_SIM_SEEDS=SEED..SEED+1");
+    }
 }

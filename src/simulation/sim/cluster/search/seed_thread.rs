@@ -2,6 +2,8 @@
 //!
 //! A failure unwinds through the nodes, and one of their drops may fail another check. Rust then aborts
 //! the process, but calls the panic hook first. That hook reports the failures and never returns.
+//! After a failed test, the test harness would wait for that hook forever, so [`fail`] ends the process.
+#![expect(clippy::disallowed_methods, reason = "this is around a simulation, not in one")]
 
 use std::cell::RefCell;
 use std::panic::{self, PanicHookInfo};
@@ -45,7 +47,6 @@ fn install_hook() {
 }
 
 /// `work` must catch its panics. If one cannot be caught, this returns all messages, and leaks the thread.
-#[expect(clippy::disallowed_methods, reason = "the thread is around a simulation, not in one")]
 pub fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
     static HOOK: Once = Once::new();
     HOOK.call_once(install_hook);
@@ -59,9 +60,16 @@ pub fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Resu
     result.recv().expect("the work has caught its panics")
 }
 
+pub fn fail(message: &str) -> ! {
+    eprintln!("{message}");
+    std::process::exit(101)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const CHILD_VARIABLE: &str = "OTTLA_TEST_CHILD";
 
     struct FailsInDrop;
 
@@ -73,13 +81,21 @@ mod tests {
 
     #[test]
     fn a_failure_in_a_drop_is_reported_with_the_one_that_has_caused_it() {
+        // The thread that this leaves behind must not meet another test's failure.
+        if std::env::var_os(CHILD_VARIABLE).is_none() {
+            let mut child = std::process::Command::new(std::env::current_exe().unwrap());
+            let output = child.arg("seed_thread::").env(CHILD_VARIABLE, "1").output().unwrap();
+            return assert!(String::from_utf8_lossy(&output.stdout).contains("1 passed"));
+        }
         let failure = run(|| {
             let _ = panic::catch_unwind(|| {
                 let _node = FailsInDrop;
                 panic!("first");
             });
         });
-        assert_eq!(failure, Err("first\nand then, in a drop: second".to_owned()));
+        if failure != Err("first\nand then, in a drop: second".to_owned()) {
+            fail(&format!("{failure:?}"));
+        }
         assert_eq!(run(|| 1), Ok(1));
     }
 }
