@@ -5,6 +5,7 @@ use super::scenarios::{SECOND, run};
 use super::topology::Topology;
 use super::{operator, topics};
 use crate::sim::client::topic_name;
+use crate::sim::cluster::invariants::Rewind;
 
 fn three_brokers() -> Topology {
     Topology::new(&[1], &[2, 3, 4]).replicated(3, 2)
@@ -81,7 +82,7 @@ fn a_cluster_that_is_restored_from_one_instant_has_the_topics_of_then() {
         for (node, backup) in &backups {
             cluster.restore(*node, backup).await;
         }
-        cluster.excuse_lost_metadata();
+        cluster.excuse_rewind(Rewind::Metadata);
         cluster.start_complete().await;
         assert!(cluster.image().topic("t").is_some() && cluster.image().topic("later").is_none());
         cluster.verify_recovery().await;
@@ -101,7 +102,7 @@ fn the_checks_catch_replicas_that_differ_after_an_excused_loss() {
         let mut content = files.read(&path).expect("read");
         content[EPOCH_POSITION] ^= 1;
         files.write(&path, &content).expect("written");
-        cluster.excuse_replaced_logs();
+        cluster.excuse_rewind(Rewind::Records);
         cluster.heal_and_verify().await;
     });
 }

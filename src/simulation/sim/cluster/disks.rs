@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use super::hosts::SimCluster;
-use super::model::{Batch, Cause, Damage, segment_base};
+use super::model::{Batch, Cause, Damage, PartitionModel, segment_base};
 use super::topology::NodeId;
 use ottla_base::common::Offset;
 use ottla_base::env::{Files, OpenMode, SimFiles};
@@ -54,6 +54,39 @@ pub struct LogInventory {
 impl LogInventory {
     fn end(&self) -> Offset {
         self.batches.values().next_back().map_or(0, |(_, batch)| batch.offsets().end)
+    }
+
+    /// The batches that are gone `after` a fault, each with the base offset of its segment.
+    fn lost_batches(&self, after: Option<&Self>) -> Vec<&(Offset, Batch)> {
+        let after = after.filter(|it| it.has_topic_id || !self.has_topic_id);
+        let is_lost = |base: &Offset| after.is_none_or(|it| !it.batches.contains_key(base));
+        self.batches.iter().filter(|it| is_lost(it.0)).map(|it| it.1).collect()
+    }
+
+    fn damages(
+        &self,
+        after: Option<&Self>,
+        partition: &PartitionModel,
+        fault: DiskFault<'_>,
+    ) -> Vec<Damage> {
+        let is_power_loss = fault == DiskFault::PowerLoss;
+        let cause = if is_power_loss { Cause::PowerLoss } else { Cause::FileDamage };
+        let (lost, mut damages) = (self.lost_batches(after), Vec::new());
+        if let (Some((segment, first)), Some((_, last))) = (lost.first(), lost.last()) {
+            // The offsets in the gaps of compaction go with the batches beside them.
+            let first_offset = if is_power_loss { first.offsets().start } else { *segment };
+            let previous = self.batches.range(..first_offset).next_back();
+            let log_start = if partition.is_compacted() { partition.start_max } else { *segment };
+            let start = previous.map_or(log_start.min(*segment), |(_, (_, it))| it.offsets().end);
+            let next_segment = self.segments.range(last.offsets().start + 1..).next().copied();
+            let offsets = start..next_segment.unwrap_or(self.end());
+            damages.push(Damage { cause, offsets, refetch_from: start.min(*segment) });
+        }
+        let after = after.filter(|it| is_power_loss && (it.has_topic_id || !self.has_topic_id));
+        if let Some(offsets) = after.and_then(|it| it.lost_below(self, partition.is_compacted())) {
+            damages.push(Damage { cause, refetch_from: offsets.start, offsets });
+        }
+        damages
     }
 
     /// A power loss can undo the deletion of segments, and bring them back without their unflushed
@@ -152,7 +185,8 @@ impl SimCluster {
         // A test's snapshot may have a link to the file, and no second copy that could repair it.
         files.unshare(path).expect("copied");
         write_durably(&files, path, content);
-        self.excuse_damage(node, path, &before);
+        self.excuse_exit(node);
+        self.excuse_difference(node, &before, DiskFault::File(path));
     }
 
     pub fn remove_file(&mut self, node: NodeId, path: &Path) {
@@ -161,19 +195,8 @@ impl SimCluster {
         let before = self.inventory(node);
         files.remove_file(path).expect("removed");
         files.sync_dir(path.parent().expect("a directory")).expect("synced");
-        self.excuse_damage(node, path, &before);
-    }
-
-    fn excuse_damage(&self, node: NodeId, path: &Path, before: &Inventory) {
         self.excuse_exit(node);
-        self.excuse_difference(node, before, Cause::FileDamage);
-        // A log that misses any of its files may be fetched anew, but has lost no record by that.
-        for partition in self.observer().records.iter_mut().filter(|it| it.name == dir_name(path)) {
-            partition.excuse_refetch(node);
-            if path.ends_with("partition.metadata") {
-                partition.unknown_purges_end = partition.history.end();
-            }
-        }
+        self.excuse_difference(node, &before, DiskFault::File(path));
     }
 
     pub fn inventory(&self, node: NodeId) -> Inventory {
@@ -202,73 +225,71 @@ impl SimCluster {
     }
 
     /// Excuses what the disk of `node` had `before` a fault, and has no more.
-    pub fn excuse_difference(&self, node: NodeId, before: &Inventory, cause: Cause) {
+    pub fn excuse_difference(&self, node: NodeId, before: &Inventory, fault: DiskFault<'_>) {
         let after = self.inventory(node);
         for partition in self.observer().records.iter_mut() {
-            let Some(before) = before.get(&partition.name) else { continue };
-            // The state is overwritten in place, and a log whose state is torn is fetched anew.
-            if cause == Cause::PowerLoss
-                && after.get(&partition.name).is_some_and(|it| it.has_corrupt_state)
-            {
-                partition.excuse_refetch(node);
-            }
+            let (before, after) = (before.get(&partition.name), after.get(&partition.name));
+            let damages = before.map_or(Vec::new(), |it| it.damages(after, partition, fault));
             let is_flushed = partition.config.as_ref().is_some_and(|it| it.flush_messages == 1);
-            if cause == Cause::PowerLoss && is_flushed && !partition.may_lead_unflushed(node) {
-                partition.excuse_unfinished_copy(node);
-                continue;
+            if fault != DiskFault::PowerLoss || !is_flushed || partition.may_lead_unflushed(node) {
+                damages.into_iter().for_each(|it| partition.excuse_damage(node, it));
+            } else if let Some(from) = damages.iter().map(|it| it.refetch_from).min() {
+                partition.excuse_unflushed_copy(node, from);
             }
-            let after =
-                after.get(&partition.name).filter(|it| it.has_topic_id || !before.has_topic_id);
-            let lost = before
-                .batches
-                .iter()
-                .filter(|it| after.is_none_or(|after| !after.batches.contains_key(it.0)));
-            let lost = Vec::from_iter(lost.map(|it| it.1));
-            if let (Some((segment, first)), Some((_, last))) = (lost.first(), lost.last()) {
-                // The offsets in the gaps of compaction go with the batches beside them.
-                let first_offset =
-                    if cause == Cause::PowerLoss { first.offsets().start } else { *segment };
-                let previous = before.batches.range(..first_offset).next_back();
-                let log_start =
-                    if partition.is_compacted() { partition.start_max } else { *segment };
-                let start =
-                    previous.map_or(log_start.min(*segment), |(_, (_, it))| it.offsets().end);
-                let next_segment =
-                    before.segments.range(last.offsets().start + 1..).next().copied();
-                let end = next_segment.unwrap_or(before.end());
-                partition.excuse_damage(
-                    node,
-                    Damage { cause, offsets: start..end, refetch_from: start.min(*segment) },
-                );
-                if cause == Cause::FileDamage && partition.registration.replicas.len() > 1 {
-                    let taken = &mut partition.replicas.entry(node).or_default().taken;
-                    taken.extend(lost.iter().map(|(_, batch)| batch.clone()));
+            if fault != DiskFault::PowerLoss && partition.registration.replicas.len() > 1 {
+                for (_, batch) in before.iter().flat_map(|it| it.lost_batches(after)) {
+                    partition.replicas.entry(node).or_default().taken.push(batch.clone());
                 }
             }
-            if cause == Cause::PowerLoss
-                && let Some(offsets) =
-                    after.and_then(|it| it.lost_below(before, partition.is_compacted()))
-            {
-                let refetch_from = offsets.start;
-                partition.excuse_damage(node, Damage { cause, offsets, refetch_from });
+            if let Some(from) = fault.refetch_offset(partition, node, after) {
+                partition.excuse_damage(node, partition.refetch(node, from));
+            }
+            match fault {
+                DiskFault::File(path) if is_state_of(partition, path) => {
+                    partition.unknown_purges_end = partition.history.end();
+                }
+                // It may have any part of the logs, also of a history that was lost.
+                DiskFault::OtherDisk if let Some(replica) = partition.replicas.get_mut(&node) => {
+                    replica.stale_from = partition.losses.iter().map(|it| it.from).min();
+                    replica.last_high_watermark = None;
+                }
+                _ => {}
             }
         }
     }
+}
 
-    /// Another disk may have any part of the logs, also of a history that was lost.
-    pub fn excuse_other_disk(&self, node: NodeId, before: &Inventory) {
-        if self.observer().is_stranger(node) {
-            return;
-        }
-        self.excuse_difference(node, before, Cause::FileDamage);
-        for partition in
-            self.observer().records.iter_mut().filter(|it| it.replicas.contains_key(&node))
-        {
-            partition.excuse_refetch(node);
-            let first_loss = partition.losses.iter().map(|it| it.from).min();
-            let replica = partition.replicas.entry(node).or_default();
-            replica.stale_from = first_loss;
-            replica.last_high_watermark = None;
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum DiskFault<'a> {
+    PowerLoss,
+    /// This file was changed or removed.
+    File(&'a Path),
+    OtherDisk,
+}
+
+impl DiskFault<'_> {
+    /// From where the replica may be fetched again even if it has lost no batch.
+    fn refetch_offset(
+        self,
+        partition: &PartitionModel,
+        node: NodeId,
+        after: Option<&LogInventory>,
+    ) -> Option<Offset> {
+        match self {
+            // The state is overwritten in place, so it can be torn.
+            Self::PowerLoss => after?.has_corrupt_state.then_some(0),
+            Self::File(path) if is_state_of(partition, path) => Some(0),
+            // The offsets of a removed segment fall to the one before it.
+            Self::File(path) if dir_name(path) == partition.name => {
+                let base = segment_base(path)?;
+                Some(*after.and_then(|it| it.segments.range(..=base).next_back()).unwrap_or(&0))
+            }
+            Self::File(_) => None,
+            Self::OtherDisk => partition.replicas.contains_key(&node).then_some(0),
         }
     }
+}
+
+fn is_state_of(partition: &PartitionModel, path: &Path) -> bool {
+    dir_name(path) == partition.name && path.ends_with("partition.metadata")
 }

@@ -9,6 +9,7 @@ use super::hosts::{NodeStatus, SimCluster};
 use super::scenarios::{SECOND, run};
 use super::topology::{NodeId, Topology};
 use super::{operator, topics};
+use crate::sim::cluster::invariants::Rewind;
 
 impl SimCluster {
     async fn start_only(&mut self, nodes: &[NodeId]) {
@@ -136,7 +137,9 @@ fn a_broker_names_the_partition_that_was_created_while_it_had_another_volume() {
         let old_lines = cluster.warnings.count();
         cluster.start_only(&[1]).await;
         let lines = cluster.warnings.after(old_lines, 1);
-        assert!(lines.iter().any(|it| it.contains("unclean election") && it.contains("t-0")));
+        assert!(
+            lines.iter().any(|it| it.contains("--election-type unclean --topic t --partition 0"))
+        );
     });
 }
 
@@ -156,7 +159,7 @@ fn epochs_rise_above_those_of_the_logs_after_the_metadata_alone_was_restored() {
         let before = epochs(cluster);
         cluster.stop(&[1, 2, 3, 4]).await;
         cluster.restore(4, &backup).await;
-        cluster.excuse_lost_metadata();
+        cluster.excuse_rewind(Rewind::Metadata);
         cluster.start_complete().await;
         assert!(epochs(cluster).iter().min() > before.iter().max());
         cluster.write_to_all_partitions(&[1, 2, 3]).await;
@@ -189,7 +192,7 @@ fn a_broker_that_was_not_restored_keeps_no_records_of_an_epoch_that_was_used_aga
             for (node, backup) in &backups {
                 cluster.restore(*node, backup).await;
             }
-            cluster.excuse_lost_metadata();
+            cluster.excuse_rewind(Rewind::Metadata);
             cluster.model().topics = Default::default();
             cluster.start_only(&[4, 1, 2]).await;
             cluster.clock.sleep(cluster.topology.session_timeout + SECOND).await;

@@ -12,6 +12,7 @@ use super::hosts::{NodeStatus, SimCluster};
 use super::scenarios::{SECOND, run};
 use super::topology::{NodeId, Topology, ip};
 use super::{operator, topics};
+use crate::sim::cluster::invariants::Rewind;
 use ottla_base::common::BrokerId;
 use ottla_base::env::{Env, Net};
 use ottla_node::{NodeError, RecoveryReport};
@@ -41,7 +42,7 @@ impl SimCluster {
     pub async fn recover_newest_controller(&mut self) -> Option<NodeId> {
         let controllers = self.topology.controllers.clone();
         self.kill(&controllers).await;
-        self.excuse_lost_metadata();
+        self.excuse_rewind(Rewind::Metadata);
         let mut positions = Vec::new();
         for node in controllers {
             let before = self.back_up(node).files;
@@ -82,7 +83,7 @@ async fn restore_two_of_three(cluster: &mut SimCluster) -> Uuid {
     for (node, backup) in &backups {
         cluster.restore(*node, backup).await;
     }
-    cluster.excuse_lost_metadata();
+    cluster.excuse_rewind(Rewind::Metadata);
     topic_id
 }
 
@@ -135,7 +136,7 @@ fn waiting_nodes_name_the_command_that_brings_a_lost_majority_back() {
             };
             cluster.clock.sleep(12 * SECOND).await;
             assert!(!is_advised(cluster), "silence is no evidence of a loss");
-            cluster.excuse_lost_metadata();
+            cluster.excuse_rewind(Rewind::Metadata);
             for node in [2, 3] {
                 cluster.wipe(node).await;
                 cluster.start(node).await;
@@ -160,7 +161,7 @@ fn a_recovered_voter_does_not_overrule_a_working_quorum_that_is_far_away() {
     run(three_nodes(), async |cluster| {
         cluster.fill_topic("t").await;
         cluster.kill(&[1, 2, 3]).await;
-        cluster.excuse_lost_metadata();
+        cluster.excuse_rewind(Rewind::Metadata);
         assert_eq!(cluster.recover_quorum(1, true).await.refusal, None);
         cluster.network.set_round_trip(SECOND * 3 / 10);
         cluster.start(2).await;
@@ -200,7 +201,7 @@ fn a_log_is_kept_if_the_restored_metadata_lacks_the_reassignment_that_brought_it
         topics::produce(&mut client, topic_id.expect("created"), 0).await;
         cluster.kill(&[1, 2, 3]).await;
         cluster.restore(1, &backup).await;
-        cluster.excuse_lost_metadata();
+        cluster.excuse_rewind(Rewind::Metadata);
         for node in [1, old, new.0] {
             cluster.start(node).await;
             let is_ready = |it: &SimCluster| it.status(node) == NodeStatus::Running;
@@ -220,7 +221,7 @@ fn a_node_of_another_founding_stops_untouched_although_the_cluster_knows_its_id(
             cluster.model().topics.existing.remove(&topic_id);
             let nodes = cluster.topology.nodes();
             cluster.kill(&nodes).await;
-            cluster.excuse_lost_metadata();
+            cluster.excuse_rewind(Rewind::Metadata);
             let old_disk = cluster.back_up(stray);
             // The ids of the cluster and of the directories are all that the nodes keep.
             for node in nodes {
@@ -234,7 +235,7 @@ fn a_node_of_another_founding_stops_untouched_although_the_cluster_knows_its_id(
             topics::verify_all(&mut cluster.client()).await;
 
             cluster.restore(stray, &old_disk).await;
-            cluster.excuse_lost_metadata();
+            cluster.excuse_rewind(Rewind::Metadata);
             cluster.start(stray).await;
             let has_stopped = |it: &SimCluster| it.status(stray) == NodeStatus::Down;
             cluster.wait_until(5 * SECOND, "the stray node stops", has_stopped).await;

@@ -10,9 +10,10 @@ use tokio::sync::watch;
 
 use super::super::{SHUTDOWN_GRACE, START_MS};
 use super::client::ClusterClient;
+use super::disks::DiskFault;
 use super::invariants::{ClusterObserver, Rewind, SharedObserver};
 use super::log::Warnings;
-use super::model::Cause;
+use super::model::{Cause, Loss};
 use super::topology::{NodeId, Topology, host_name, ip};
 use super::{ClusterModel, RECOVERY_TIME, topics};
 use ottla_base::env::{
@@ -289,7 +290,7 @@ impl SimCluster {
         for node in nodes {
             let before = self.inventory(*node);
             self.disk(*node).crash(self.random.next_u64());
-            self.excuse_difference(*node, &before, Cause::PowerLoss);
+            self.excuse_difference(*node, &before, DiskFault::PowerLoss);
         }
     }
 
@@ -302,7 +303,9 @@ impl SimCluster {
         self.kill(&[node]).await;
         let before = self.inventory(node);
         self.host_mut(node).disk = disk;
-        self.excuse_other_disk(node, &before);
+        if !self.observer().is_stranger(node) {
+            self.excuse_difference(node, &before, DiskFault::OtherDisk);
+        }
         self.observer().forget_disk(node);
     }
 
@@ -314,7 +317,10 @@ impl SimCluster {
             let disk = self.topology.empty_disk();
             self.hosts.insert(node, SimHost { disk, wall_offset_ms, boot: None });
         }
-        self.observer().excuse_cluster_loss();
+        self.observer().forget_all_disks();
+        // Only what the bucket has must return.
+        let loss = Loss { cause: Cause::ClusterLoss, from: 0 };
+        self.observer().records.iter_mut().for_each(|it| it.excuse_loss(loss));
     }
 
     /// A stranger is a stopped node whose disk is of another cluster. Neither the checks nor the
@@ -327,19 +333,19 @@ impl SimCluster {
 
     /// From now on the node may exit with an error, which is then its last warning.
     pub fn excuse_exit(&self, node: NodeId) {
-        self.observer().excuse_exit(node);
+        self.observer().excused_exits.insert(node);
     }
 
     /// All logs are about to be replaced. Their histories begin anew when the cluster is next found
     /// complete, and its replicas must then agree with each other.
-    pub fn excuse_replaced_logs(&self) {
-        self.observer().excuse_rewind(Rewind::Records);
-    }
-
-    /// Like [`Self::excuse_replaced_logs`], and for the quorum's invariants too. Any node may exit.
-    pub fn excuse_lost_metadata(&self) {
-        self.observer().excuse_rewind(Rewind::Metadata);
-        self.topology.nodes().into_iter().for_each(|node| self.excuse_exit(node));
+    /// With the metadata, so do the quorum's invariants, and any node may exit.
+    pub fn excuse_rewind(&self, rewind: Rewind) {
+        let mut observer = self.observer();
+        observer.rewind = observer.rewind.max(Some(rewind));
+        observer.records.rewind();
+        if rewind == Rewind::Metadata {
+            observer.excused_exits.extend(self.topology.nodes());
+        }
     }
 
     /// Like SIGTERM, which ends a node at once if it is still starting.

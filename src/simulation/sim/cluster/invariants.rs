@@ -43,8 +43,9 @@ pub struct ClusterObserver {
     processes: BTreeMap<NodeId, ProcessView>,
     history: History,
     pub records: RecordModel,
-    rewind: Option<Rewind>,
-    excused_exits: BTreeSet<NodeId>,
+    pub(super) rewind: Option<Rewind>,
+    /// The nodes that may exit with an error.
+    pub excused_exits: BTreeSet<NodeId>,
     trap: Option<Trap>,
     /// When the last hang of each node's disk ends. A shutdown that meets the stall reports it.
     pub hang_ends: BTreeMap<NodeId, Instant>,
@@ -238,12 +239,12 @@ impl ClusterObserver {
         self.history.term_by_node.remove(&node);
     }
 
-    /// Only the cluster's id and what the bucket has of the records must return.
-    pub fn excuse_cluster_loss(&mut self) {
+    /// Only the cluster's id and the partitions' histories stay.
+    pub fn forget_all_disks(&mut self) {
         let old = std::mem::take(self);
         self.history.cluster_id = old.history.cluster_id;
         self.records = old.records;
-        self.records.excuse_cluster_loss();
+        self.records.forget_all_disks();
     }
 
     pub fn set_stranger(&mut self, node: NodeId, is_stranger: bool) {
@@ -251,18 +252,6 @@ impl ClusterObserver {
             true => self.strangers.insert(node),
             false => self.strangers.remove(&node),
         };
-    }
-
-    pub fn excuse_exit(&mut self, node: NodeId) {
-        self.excused_exits.insert(node);
-    }
-
-    pub fn end_exit_excuse(&mut self, node: NodeId) {
-        self.excused_exits.remove(&node);
-    }
-
-    pub fn end_exit_excuses(&mut self) {
-        self.excused_exits.clear();
     }
 
     pub fn is_stranger(&self, node: NodeId) -> bool {
@@ -282,11 +271,6 @@ impl ClusterObserver {
 
     pub fn may_exit(&self, node: NodeId) -> bool {
         self.excused_exits.contains(&node)
-    }
-
-    pub fn excuse_rewind(&mut self, rewind: Rewind) {
-        self.rewind = self.rewind.max(Some(rewind));
-        self.records.rewind();
     }
 
     /// Stops keeping and comparing each image, which costs as much as the cluster is large. The

@@ -89,7 +89,7 @@ async fn request_unclean_election(client: &mut ClusterClient, only: Option<Vec<T
 /// Only an election that names its partition gives up a sole replica whose disk is gone.
 pub async fn elect_unclean_in(client: &mut ClusterClient, topic: TopicName, index: i32) {
     let candidates = client.brokers.clone();
-    excuse(client, &topic, index, |it| it.excuse_election(&candidates));
+    with_model(client, &topic, index, |it| it.excuse_election(&candidates));
     let partitions = TopicPartitions::default().with_topic(topic).with_partitions(vec![index]);
     request_unclean_election(client, Some(vec![partitions])).await;
 }
@@ -102,7 +102,7 @@ pub async fn delete_records(
     index: i32,
     before: Offset,
 ) -> Option<Offset> {
-    excuse(client, &topic, index, |it| it.excuse_start(before));
+    with_model(client, &topic, index, |it| it.excuse_start(before));
     let partition =
         DeleteRecordsPartition::default().with_partition_index(index).with_offset(before);
     let topic = DeleteRecordsTopic::default().with_name(topic).with_partitions(vec![partition]);
@@ -136,7 +136,7 @@ pub async fn reassign(
     Some(())
 }
 
-fn excuse(
+fn with_model(
     client: &ClusterClient,
     topic: &str,
     index: i32,

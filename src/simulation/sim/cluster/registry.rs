@@ -11,6 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::client::ClusterClient;
 use super::hosts::SimCluster;
 use super::topology::{Topology, ip};
+use crate::sim::cluster::invariants::Rewind;
 use ottla_base::common::lock;
 use ottla_base::env::JoinHandle;
 use ottla_metadata::SCHEMAS_TOPIC;
@@ -124,7 +125,7 @@ fn a_planted_loss_of_schemas_is_found() {
             let mut registry = Registry::default();
             registry.verify(cluster).await;
             registry.verify(cluster).await;
-            cluster.excuse_replaced_logs();
+            cluster.excuse_rewind(Rewind::Records);
             cluster.kill(&[2]).await;
             let segment = format!("{}/_schemas-0/00000000000000000000.log", super::super::DATA_DIR);
             let files = ottla_base::env::Files::Sim(cluster.disk(2).clone());

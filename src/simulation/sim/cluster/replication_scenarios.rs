@@ -11,8 +11,9 @@ use uuid::Uuid;
 use super::super::client::topic_name;
 use super::super::{DATA_DIR, SHUTDOWN_GRACE};
 use super::client::{ClusterClient, Destination};
+use super::disks::DiskFault;
 use super::hosts::{NodeStatus, SimCluster};
-use super::model::{Cause, Extent};
+use super::model::Extent;
 use super::offsets::OffsetCommitter;
 use super::scenarios::{SECOND, run};
 use super::tiering::GENERATION_KEY;
@@ -85,7 +86,7 @@ impl SimCluster {
     pub fn damage_segment(&self, node: NodeId, edit: impl FnOnce(&mut Vec<u8>)) {
         let before = self.inventory(node);
         self.edit_segment(node, edit);
-        self.excuse_difference(node, &before, Cause::FileDamage);
+        self.excuse_difference(node, &before, DiskFault::File(&segment_path()));
     }
 
     fn edit_segment(&self, node: NodeId, edit: impl FnOnce(&mut Vec<u8>)) {

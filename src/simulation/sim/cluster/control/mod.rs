@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use super::super::{DATA_DIR, node_options};
 use super::hosts::SimCluster;
+use crate::sim::cluster::invariants::Rewind;
 pub use calls::TestCalls;
 use ottla_base::env::{Env, Files};
 use ottla_node::{NodeError, ResetParams, SnapshotParams, TestControl, TestError};
@@ -44,7 +45,7 @@ impl SimCluster {
         self.test_control =
             TestControl::open(&config, &mut Vec::new(), &Env { files, ..self.client_env.clone() })?;
         self.start_complete().await;
-        self.excuse_replaced_logs();
+        self.excuse_rewind(Rewind::Records);
         self.control().prepare().await?;
         self.start_complete().await;
         Ok(())
@@ -73,7 +74,7 @@ impl SimCluster {
 
     /// The partitions' invariants begin anew afterwards, so all replicas must agree.
     async fn restore_snapshot(&mut self, name: &str) -> Result<(), TestError> {
-        self.excuse_replaced_logs();
+        self.excuse_rewind(Rewind::Records);
         self.control().restore(named(name)).await?;
         self.start_complete().await;
         Ok(())

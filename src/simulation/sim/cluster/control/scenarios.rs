@@ -23,6 +23,7 @@ use super::super::topology::Topology;
 use super::super::{balancer, operator, topics};
 use super::actions::{Actor, GROUP};
 use super::named;
+use crate::sim::cluster::invariants::Rewind;
 use ottla_base::common::ProducerEpoch;
 use ottla_base::env::{FileOp, LinkState, seeds};
 use ottla_node::{AdvanceParams, Record, TestError};
@@ -488,7 +489,7 @@ fn the_balancer_moves_no_replica_while_a_restore_runs() {
         };
         cluster.wait_until(SECOND, "the reassignments end", is_crowded).await;
         cluster.disk(2).hang_syncs_for(4 * SECOND);
-        cluster.excuse_replaced_logs();
+        cluster.excuse_rewind(Rewind::Records);
         cluster.control().restore(named("s")).await.expect("restored");
         assert!(is_crowded(cluster));
         cluster.start_complete().await;

@@ -75,6 +75,12 @@ impl BucketCopy {
         retained.map(|it| it.bytes.len() as u64).sum()
     }
 
+    /// Where the bucket ends after a cut at `offset`, which takes whole batches.
+    fn end_after_cut(&self, offset: Offset) -> Offset {
+        let batch = self.batches().find(|it| it.offsets().contains(&offset));
+        batch.map_or(offset.min(self.manifest.end_offset), |it| it.header.base_offset)
+    }
+
     pub fn batches(&self) -> impl Iterator<Item = &Batch> {
         self.chunks.iter().flat_map(|(_, batches)| batches.iter())
     }
@@ -84,10 +90,10 @@ impl PartitionModel {
     /// The end of what the bucket gives back after a loss.
     pub fn backed_up_end(&self) -> Offset {
         match &self.bucket {
-            Some(BucketCopy { manifest, .. }) if self.is_in_bucket() => {
-                let cut = self.registration.cut_after(LeaderEpoch(manifest.stamp.leader_epoch));
-                let kept_end = cut.map_or(Offset::MAX, |it| it.offset);
-                manifest.end_offset.min(kept_end)
+            Some(copy) if self.is_in_bucket() => {
+                let cut =
+                    self.registration.cut_after(LeaderEpoch(copy.manifest.stamp.leader_epoch));
+                cut.map_or(copy.manifest.end_offset, |it| copy.end_after_cut(it.offset))
             }
             _ => 0,
         }
@@ -131,9 +137,9 @@ impl PartitionModel {
         // The bucket makes a mirror's cuts when it first gets a stamp from after them.
         let cut = self.registration.cut_after(LeaderEpoch(before.stamp.leader_epoch));
         let cut_end = cut.map_or(Offset::MAX, |it| it.offset);
+        let kept_end = self.bucket.as_ref().map_or(0, |it| it.end_after_cut(cut_end));
         assert!(
-            start_offset <= self.start_max
-                && end_offset.max(self.start_max) >= before.end_offset.min(cut_end),
+            start_offset <= self.start_max && end_offset.max(self.start_max) >= kept_end,
             "the bucket has only {start_offset}..{end_offset}\n{self}"
         );
         let next_cut = self.registration.cut_after(LeaderEpoch(stamp.leader_epoch));
@@ -167,9 +173,8 @@ impl PartitionModel {
         let may_be_incomplete =
             end_offset < self.compacted_below && self.permitted_loss().is_some();
         if may_be_incomplete && elected.is_none_or(|it| !it.is_leader) {
-            self.excuse_displaced_keys(end_offset, end_offset);
+            self.excuse_keys(end_offset..end_offset);
         }
-        self.excuse_keys_of_hole(before.end_offset, &batches);
         self.bucket = Some(copy);
         self.check_uploaded(&batches, offsets);
     }

@@ -47,14 +47,29 @@ impl PartitionModel {
             entry.outcome == Outcome::Marker
                 || tombstones.any(|it| !has_record(copy_of(entry), it.offset))
         };
-        let purged_end = shrunk.iter().rfind(is_purged).map_or(0, |it| it.batch.offsets().end);
+        let last_purged = shrunk.iter().rfind(is_purged);
+        let purged_end = last_purged.map_or(0, |it| it.batch.offsets().end);
+        let was_displaced = last_purged.is_some_and(|it| self.may_have_lost_successor(it));
         if !shrunk.is_empty() {
             self.compacted_below = self.compacted_below.max(active_base);
         }
         if purged_end > self.purged_below {
-            self.check_purge(node, purged_end);
+            if !was_displaced {
+                self.check_purge(node, purged_end);
+            }
             self.purged_below = purged_end;
         }
+    }
+
+    /// A tombstone looks purged once a fault has taken the record that had displaced it.
+    fn may_have_lost_successor(&self, entry: &Entry) -> bool {
+        entry.writes.iter().filter(|it| it.is_tombstone).any(|write| {
+            self.excused_keys
+                .get(&write.key)
+                .into_iter()
+                .flatten()
+                .any(|it| it.contains(&write.offset))
+        })
     }
 
     fn may_be_damaged(&self, entry: &Entry) -> bool {

@@ -7,8 +7,7 @@
 use std::ops::Range;
 
 use super::super::topology::NodeId;
-use super::batch::Batch;
-use super::history::Outcome;
+use super::history::{Entry, Outcome};
 use super::partition::PartitionModel;
 use super::replica::ReplicaModel;
 use ottla_base::common::Offset;
@@ -47,13 +46,20 @@ impl Loss {
 }
 
 impl PartitionModel {
+    /// What lets the replica be replaced from `refetch_from` on, although it has lost no batch.
+    pub fn refetch(&self, node: NodeId, refetch_from: Offset) -> Damage {
+        let end = self.history.end();
+        let known = self.damages().find(|it| it.0 == node).map(|it| it.1.offsets.clone());
+        Damage { cause: Cause::FileDamage, offsets: known.unwrap_or(end..end), refetch_from }
+    }
+
     pub fn excuse_damage(&mut self, node: NodeId, mut damage: Damage) {
         tracing::info!(self.name, node, ?damage, "excuse");
         if self.is_compacted() {
             damage.refetch_from = 0;
         }
         self.damaged_offsets.push(damage.offsets.clone());
-        self.excuse_unfillable_hole(&damage.offsets);
+        let hole_end = damage.offsets.end;
         if self.damages().next().is_none() {
             self.witnesses = self.electable.clone();
         }
@@ -72,29 +78,16 @@ impl PartitionModel {
         replica.damage = Some(damage);
         if let Some(Loss { cause: Cause::FileDamage, from }) = self.loss_by_damage() {
             self.has_had_incomplete_leader = true;
-            self.excuse_displaced_keys(from, from);
-        }
-    }
-
-    /// A sole replica fills no hole from a backup that may lack tombstones which it has purged.
-    fn excuse_unfillable_hole(&mut self, hole: &Range<Offset>) {
-        if self.registration.replicas.len() > 1 || self.unknown_purges_end <= self.backed_up_end() {
-            return;
-        }
-        for entry in self.history.range(hole.clone()) {
-            for write in &entry.writes {
-                self.excused_keys
-                    .entry(write.key.clone())
-                    .or_default()
-                    .push(0..entry.batch.offsets().end);
-            }
+            // A sole replica keeps the records behind a hole, whose own keys are then gone too.
+            let is_sole = self.registration.replicas.len() == 1;
+            self.excuse_keys(from..if is_sole { hole_end.max(from) } else { from });
         }
     }
 
     /// A follower that is catching up has records before it has flushed them. Nobody relies on those.
-    pub fn excuse_unfinished_copy(&mut self, node: NodeId) {
+    pub fn excuse_unflushed_copy(&mut self, node: NodeId, from: Offset) {
         if !self.electable.contains(&node) {
-            self.replicas.entry(node).and_modify(|it| it.held_end = 0);
+            self.replicas.entry(node).and_modify(|it| it.held_end = it.held_end.min(from));
         }
     }
 
@@ -109,20 +102,6 @@ impl PartitionModel {
     pub fn end_excuses(&mut self) {
         self.unhealed_loss = None;
         self.replicas.values_mut().for_each(|it| it.has_lagged = false);
-    }
-
-    /// The replica may be replaced as a whole.
-    pub fn excuse_refetch(&mut self, node: NodeId) {
-        let end = self.history.end();
-        let known = self.damages().find(|it| it.0 == node).map(|it| it.1.offsets.clone());
-        self.excuse_damage(
-            node,
-            Damage {
-                cause: Cause::FileDamage,
-                offsets: known.unwrap_or(end..end),
-                refetch_from: 0,
-            },
-        );
     }
 
     /// The excuse ends when the partition is next whole, and a mirror's when it is also open.
@@ -206,7 +185,7 @@ impl PartitionModel {
         tracing::info!(self.name, offset, end = self.history.end(), holder, "fork");
         // A cleaner relies only on what is flushed, so a power loss alone costs no older value.
         if loss.cause != Cause::PowerLoss {
-            self.excuse_displaced_keys(offset, offset);
+            self.excuse_keys(offset..offset);
         }
         // A log that has lost what had displaced some of its records cannot continue a shorter one.
         if offset < self.compacted_below {
@@ -241,34 +220,18 @@ impl PartitionModel {
         self.losses.push(Loss { cause: loss.cause, from: offset });
     }
 
-    /// A sole compacted replica keeps and uploads the records behind a hole. The keys in the hole are
-    /// gone, unless the bucket had them.
-    pub(super) fn excuse_keys_of_hole(&mut self, bucket_end: Offset, uploaded: &[Batch]) {
-        let [sole] = self.registration.replicas[..] else { return };
-        let Some(damage) = self.replicas.get(&sole.0).and_then(|it| it.damage.clone()) else {
-            return;
+    /// The records and markers from the start of `hole` on may be lost. Their keys may then lack the values in
+    /// it, and the older ones that they had displaced, unless the bucket gives them back. It gives nothing to
+    /// a log that may have purged tombstones which the bucket lacks.
+    pub(super) fn excuse_keys(&mut self, hole: Range<Offset>) {
+        let is_refilled = hole.is_empty() || self.unknown_purges_end <= self.backed_up_end();
+        let gone = if is_refilled { self.backed_up_stable_offset() } else { 0 }..hole.end;
+        let is_lost = |it: &&Entry| match it.outcome {
+            Outcome::Open => hole.contains(&it.batch.header.base_offset),
+            _ => it.is_visible_below(Offset::MAX) && !it.is_visible_below(hole.start),
         };
-        for entry in self.history.range(damage.offsets) {
-            let offsets = entry.batch.offsets();
-            if offsets.start < bucket_end || uploaded.iter().any(|it| it.offsets() == offsets) {
-                continue;
-            }
-            for write in &entry.writes {
-                self.excused_keys.entry(write.key.clone()).or_default().push(offsets.clone());
-            }
-        }
-    }
-
-    /// Older values below `end` may have given way to the records and markers from `lost_from` on, unless the bucket has them.
-    pub(super) fn excuse_displaced_keys(&mut self, lost_from: Offset, end: Offset) {
-        let displaced = self.backed_up_stable_offset()..end;
-        let lost = self
-            .history
-            .entries()
-            .iter()
-            .filter(|it| it.is_visible_below(Offset::MAX) && !it.is_visible_below(lost_from));
-        for write in lost.flat_map(|it| &it.writes) {
-            self.excused_keys.entry(write.key.clone()).or_default().push(displaced.clone());
+        for write in self.history.entries().iter().filter(is_lost).flat_map(|it| &it.writes) {
+            self.excused_keys.entry(write.key.clone()).or_default().push(gone.clone());
         }
     }
 }

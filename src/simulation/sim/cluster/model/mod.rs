@@ -318,15 +318,13 @@ impl RecordModel {
 
 /// The faults that touch all partitions.
 impl RecordModel {
-    /// All disks are gone, and only what the bucket has must return.
-    pub fn excuse_cluster_loss(&mut self) {
+    pub fn forget_all_disks(&mut self) {
         self.check_uploads();
         self.image = Arc::default();
         for model in self.partitions.values_mut() {
             model.replicas.clear();
             model.leader_by_epoch.clear();
             model.registration = Arc::default();
-            model.excuse_loss(Loss { cause: Cause::ClusterLoss, from: 0 });
         }
     }
 
@@ -367,7 +365,7 @@ impl RecordModel {
         model.torn_batches.extend(open);
         // An older disk may have been in the middle of copying a compacted log.
         if model.bucket.is_none() {
-            model.excuse_displaced_keys(0, model.history.end());
+            model.excuse_keys(0..model.history.end());
         }
     }
 }

@@ -244,7 +244,10 @@ impl PartitionModel {
         let was_sole = replicas.len() > 1 && replicas.len() == adding_replicas.len() + 1;
         // A controller cannot tell a log without records from one on a missing volume.
         let is_blank = self.history.end() == 0 && self.is_in_bucket();
-        self.permitted_loss().is_some() || (was_sole && is_blank)
+        // Brokers that are killed together are fenced in turn, and the last may have committed alone.
+        let is_damaged = |node: &NodeId| self.damages().any(|it| it.0 == *node);
+        let has_no_candidate = !self.electable.is_empty() && self.electable.iter().all(is_damaged);
+        self.permitted_loss().is_some() || has_no_candidate || (was_sole && is_blank)
     }
 
     pub(super) fn end_granted_loss(&mut self) {

@@ -307,9 +307,7 @@ impl PartitionModel {
         let purged_below = self.purged_below.max(self.unknown_purges_end);
         let is_outrun = replica.held_end <= purged_below.max(self.backed_up_end());
         let may_have_gaps = self.is_compacted() || self.registration.mirror.is_some();
-        // Nor can it confirm the records in its gaps that the replica does not know to be committed.
-        let is_overtaken = self.is_compacted() && replica.held_end < self.compacted_below;
-        ((is_outrun || is_overtaken) && is_behind) || (follows_loss && (is_outrun || may_have_gaps))
+        (is_outrun && is_behind) || (follows_loss && (is_outrun || may_have_gaps))
     }
 
     fn check_end(&mut self, seen: &Sighting<'_>, old_start: Offset) {

@@ -121,7 +121,7 @@ fn a_loss_in_a_second_partition_fails_during_each_excuse() {
         |it| {
             it.excuse_damage(1, Damage { cause: Cause::PowerLoss, offsets: 0..9, refetch_from: 0 })
         },
-        |it| it.excuse_refetch(1),
+        |it| it.excuse_damage(1, it.refetch(1, 0)),
         |it| it.excuse_election(&[1]),
         |it| it.excuse_loss(Loss { cause: Cause::SourceCut, from: 0 }),
         |it| it.excuse_start(9),

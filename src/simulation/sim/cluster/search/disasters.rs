@@ -9,6 +9,7 @@ use super::faults::Fault;
 use super::plan::Feature;
 use super::remains::{Demand, Remains};
 use super::run::Run;
+use crate::sim::cluster::invariants::Rewind;
 use ottla_config::Moment;
 
 impl Run<'_> {
@@ -139,7 +140,7 @@ impl Run<'_> {
 
     async fn go_back_in_time(&mut self) {
         let remains = Remains::find(self.cluster, &self.keys());
-        self.cluster.excuse_lost_metadata();
+        self.cluster.excuse_rewind(Rewind::Metadata);
         self.restart(Demand::ServedOrKeptAside).await;
         remains.verify(self.cluster, Demand::ServedOrKeptAside);
         self.forget_expectations().await;

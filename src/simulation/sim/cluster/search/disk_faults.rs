@@ -261,7 +261,7 @@ impl Run<'_> {
         let place = self.pick_place(node, &partition, 0, &[])?;
         self.cluster.flip_byte(node, &place.path, place.position);
         self.cluster.disk(node).make_unreadable(&place.path, place.position as u64);
-        self.cluster.observer().end_exit_excuse(node);
+        self.cluster.observer().excused_exits.remove(&node);
         self.restart(Demand::ServedOrKeptAside).await;
         self.cluster.disk(node).clear_faults();
         Some(())

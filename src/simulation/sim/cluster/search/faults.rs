@@ -222,7 +222,7 @@ impl Run<'_> {
         self.cluster.clock.sleep(SECOND).await;
         self.end_nodes_with_failed_dirs(victims).await;
         for node in victims {
-            self.cluster.observer().end_exit_excuse(*node);
+            self.cluster.observer().excused_exits.remove(node);
         }
     }
 

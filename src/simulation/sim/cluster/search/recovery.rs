@@ -102,7 +102,7 @@ impl Run<'_> {
         }
         let has_moves = self.plan.has(Feature::Balancer) || self.plan.has(Feature::Reassignments);
         let mut observer = self.cluster.observer();
-        observer.end_exit_excuses();
+        observer.excused_exits.clear();
         for partition in observer.records.iter_mut() {
             partition.end_excuses();
             partition.has_failovers = has_moves;
@@ -159,9 +159,7 @@ impl Run<'_> {
             partition.may_need_election() || (is_on_other_disk && partition.history.end() == 0)
         };
         keys.retain(|key| observer.has_lost_metadata() || may_need_election(*key));
-        if !keys.is_empty()
-            && (is_advised("leader-election") || is_advised("until an unclean election"))
-        {
+        if !keys.is_empty() && is_advised("leader-election") {
             remedies.push(Remedy::Elect(keys));
         }
         remedies

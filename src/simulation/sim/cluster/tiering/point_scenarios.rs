@@ -7,6 +7,7 @@ use super::points::*;
 use super::scenarios::*;
 use super::*;
 use crate::sim::client::topic_name;
+use crate::sim::cluster::invariants::Rewind;
 use ottla_base::common::TopicId;
 use ottla_config::Moment;
 
@@ -166,7 +167,7 @@ fn older_disks_keep_what_the_bucket_has_deleted_until_the_operator_gives_it_up()
         cluster.start_complete().await;
         delete_all_records(cluster).await;
         lose_all_disks(cluster).await;
-        cluster.excuse_lost_metadata();
+        cluster.excuse_rewind(Rewind::Metadata);
         cluster.restore(1, &backup).await;
         assert_refusal(cluster, 1, "discard.local.records=true").await;
 
@@ -200,7 +201,7 @@ fn an_empty_bucket_replaces_a_lost_one_only_by_the_setting() {
 
         cluster.stop(&[1]).await;
         cluster.topology.settings.push(("ottla.remote.replace.generation", "1"));
-        cluster.excuse_replaced_logs();
+        cluster.excuse_rewind(Rewind::Records);
         cluster.start_complete().await;
         wait_for_uploads(cluster, &keys(cluster)).await;
         assert_eq!(owner(cluster).await.generation, 2);

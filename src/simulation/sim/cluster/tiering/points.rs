@@ -12,6 +12,7 @@ use super::super::scenarios::SECOND;
 use super::super::{RECOVERY_TIME, operator, topics};
 use super::{bucket, set_generation, store};
 use crate::sim::client::topic_name;
+use crate::sim::cluster::invariants::Rewind;
 use ottla_base::common::{Offset, TopicId};
 use ottla_config::Moment;
 use ottla_protocol::records::metadata::MetadataRecord;
@@ -85,7 +86,7 @@ pub async fn make_mistakes(cluster: &SimCluster, keys: &[PartitionKey]) {
 /// A cluster with empty disks, which restores the bucket of `old` to `moment` when it starts.
 pub async fn successor(old: &SimCluster, moment: Moment) -> SimCluster {
     let mut new = old.neighbour();
-    new.excuse_replaced_logs();
+    new.excuse_rewind(Rewind::Records);
     new.expects_storage_errors = true;
     set_generation(&mut new, owner(old).await.generation);
     new.topology.settings.retain(|it| it.0 != POINT_KEY);

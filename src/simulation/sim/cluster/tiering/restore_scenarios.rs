@@ -8,6 +8,7 @@ use super::super::{operator, topics};
 use super::scenarios::*;
 use super::*;
 use crate::sim::client::topic_name;
+use crate::sim::cluster::invariants::Rewind;
 use ottla_base::common::BrokerId;
 use ottla_metadata::GROUP_TOPIC;
 
@@ -123,7 +124,7 @@ fn a_cluster_that_runs_on_during_its_restore_cannot_write_afterwards() {
         let mut new = old.neighbour();
         old.observer().records.watch_bucket(None);
         new.observer().records.watch_bucket(new.store.clone());
-        new.excuse_replaced_logs();
+        new.excuse_rewind(Rewind::Records);
         new.expects_storage_errors = true;
         new.model().last_value = 1_000;
         set_generation(&mut new, 1);
@@ -157,7 +158,7 @@ fn a_restore_that_another_has_overtaken_does_not_lock_that_one_out() {
         let (mut rival, old_owner) = (cluster.neighbour(), owner(cluster));
         store(cluster).set_faults(StoreFaults { latency_max: SECOND, ..Default::default() });
         rival.excuse_exit(1);
-        rival.excuse_replaced_logs();
+        rival.excuse_rewind(Rewind::Records);
         rival.start(1).await;
         cluster.wait_until(3 * RECOVERY_TIME, "the takeover", |it| owner(it) != old_owner).await;
         rival.set_paused(&[1], true);
@@ -199,7 +200,7 @@ fn a_cluster_from_older_disks_regains_its_bucket() {
                 (group_offset(cluster).await, cluster.image().topics().len());
             let old = cluster.observer().records.clone();
             lose_all_disks(cluster).await;
-            cluster.excuse_lost_metadata();
+            cluster.excuse_rewind(Rewind::Metadata);
             for (node, backup) in nodes.iter().zip(&backups) {
                 cluster.restore(*node, backup).await;
             }
@@ -290,7 +291,7 @@ fn a_read_only_node_follows_replaced_chunks_and_never_writes() {
         reader.files(1).create_dir_all("/bucket".as_ref()).expect("created");
 
         // It drops its log to go on at the end of one that was compacted.
-        reader.excuse_replaced_logs();
+        reader.excuse_rewind(Rewind::Records);
         reader.start_and_wait(1).await;
         assert_eq!(group_offset(&reader).await, group_offset(live).await);
         let old_objects = store(live).objects();
