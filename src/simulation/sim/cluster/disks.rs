@@ -82,8 +82,12 @@ impl LogInventory {
             let offsets = start..next_segment.unwrap_or(self.end());
             damages.push(Damage { cause, offsets, refetch_from: start.min(*segment) });
         }
-        let after = after.filter(|it| is_power_loss && (it.has_topic_id || !self.has_topic_id));
-        if let Some(offsets) = after.and_then(|it| it.lost_below(self, partition.is_compacted())) {
+        let below = match after.filter(|it| it.has_topic_id || !self.has_topic_id) {
+            Some(after) => after.lost_below(self, partition.is_compacted()),
+            // A log that has deleted all its records still has its offset to lose.
+            None => self.segments.first().filter(|_| lost.is_empty()).map(|first| 0..*first),
+        };
+        if let Some(offsets) = below.filter(|it| is_power_loss && !it.is_empty()) {
             damages.push(Damage { cause, refetch_from: offsets.start, offsets });
         }
         damages
