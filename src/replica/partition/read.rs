@@ -437,10 +437,14 @@ fn start_over(
     LogReadInfo { diverging_epoch, ..LogReadInfo::without_records(log, params, high_watermark) }
 }
 
-/// A consumer may come from a mirror's source before its records do. It has to wait, not reset.
+/// A consumer may come from a mirror's source before its records do. It has to wait, not reset,
+/// unless it may have read records that were cut.
 #[inline]
 fn check_copy_reaches(state: &PartitionState, offset: Offset) -> Result<(), ReplicaError> {
-    if state.role().partition.is_closed() && state.log().is_some_and(|it| it.end_offset() < offset)
+    let partition = &state.role().partition;
+    if partition.is_closed()
+        && state.log().is_some_and(|it| it.end_offset() < offset)
+        && partition.cut_after(LeaderEpoch::NONE).is_none()
     {
         return Err(RetriableReplicaError::OffsetNotAvailable.into());
     }

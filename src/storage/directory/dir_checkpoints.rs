@@ -48,10 +48,12 @@ impl Log {
         high_watermark: Offset,
     ) -> CheckpointRow {
         let start = self.start_offset();
+        // The empty segment that comes in the place of lost ones may begin before that.
+        let lost_start = self.lost_start().filter(|_| self.history().is_none());
         CheckpointRow {
             partition,
             recovery_point: self.recovery_point(),
-            start_offset: (start > self.first_base_offset()).then_some(start),
+            start_offset: lost_start.or((start > self.first_base_offset()).then_some(start)),
             high_watermark,
             first_dirty_offset: Some(self.first_dirty_offset()).filter(|offset| *offset > 0),
             lowering_count: self.location().lowering_count(),

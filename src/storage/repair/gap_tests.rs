@@ -94,6 +94,7 @@ fn a_removed_first_segment_returns_although_the_log_starts_inside_one_of_its_bat
     replica.dir.write_checkpoints([row(&replica.log)]).unwrap();
     let mut replica = replica.restart(|disk| remove_segments(disk, &bases));
     assert_eq!(replica.log.settle_lost_start(true, NOW), None);
+    let mut replica = replica.restart(|_| {});
     replica.repair_from(&other).unwrap();
     assert_eq!((replica.log.start_offset(), replica.fetch(10)), (10, other.fetch(10)));
 }

@@ -428,9 +428,12 @@ impl LogDir {
     /// treats a gap above the recovery point as lost data, which is wrong for a log compacted
     /// elsewhere. And a high watermark beyond a log's end would pass new records off as committed.
     fn correct_checkpoints(&self, loaded: &mut LoadLogsResult) -> Result<(), DiskError> {
-        let has_short_log = loaded.logs.iter().any(|it| it.log.end_offset() < it.committed_offset);
+        let has_lost = |it: &LoadedLog| {
+            it.log.end_offset() < it.committed_offset || it.log.findings.has_losses
+        };
         // The old rows must show a loss until the log's state does.
-        let is_wanted = has_short_log && loaded.logs.iter().all(|it| it.log.is_state_stored());
+        let is_wanted = loaded.logs.iter().any(has_lost)
+            && loaded.logs.iter().all(|it| it.log.is_state_stored());
         let mut is_lowered = false;
         let mut adopted = Vec::new();
         let mut plans = Vec::new();

@@ -31,22 +31,22 @@ pub(crate) fn find_losses(
     start_offset: Offset,
     shutdown: Shutdown,
 ) -> Vec<Loss> {
-    let judge = |(index, entry): (usize, &ListedSegment)| {
+    let judge = |entry: &ListedSegment| {
         let (earlier, later) =
             found.split_at(found.partition_point(|it| it.base_offset <= entry.base_offset));
         let file = earlier.last().filter(|it| it.base_offset == entry.base_offset);
-        let next_base_offset = list.get(index + 1).map(|it| it.base_offset);
+        let (up_to_here, rest) =
+            list.split_at(list.partition_point(|it| it.base_offset <= entry.base_offset));
         let from = entry.base_offset.max(start_offset);
 
         let is_whole = file.is_some_and(|it| it.size_bytes >= entry.flushed_bytes);
-        let is_deleted = next_base_offset.is_some_and(|it| it <= start_offset);
+        let is_deleted = rest.first().is_some_and(|it| it.base_offset <= start_offset);
         // A copy of the folder over an earlier copy leaves the entries from before a compaction.
-        let is_outdated = list[list.partition_point(|it| it.base_offset < entry.base_offset)..]
-            .iter()
-            .take_while(|it| it.base_offset == entry.base_offset)
-            .any(|it| {
-                it.flushed_end >= entry.flushed_end && it.flushed_bytes < entry.flushed_bytes
-            });
+        let mut twins =
+            up_to_here.iter().rev().take_while(|it| it.base_offset == entry.base_offset);
+        let is_outdated = twins.any(|it| {
+            it.flushed_end >= entry.flushed_end && it.flushed_bytes < entry.flushed_bytes
+        });
         let was_compacted_away = entry.flushed_bytes == 0 && entry.flushed_end > entry.base_offset;
         // A clean shutdown flushes all there is.
         let was_empty = entry.flushed_bytes == 0 && shutdown == Shutdown::Clean;
@@ -59,7 +59,7 @@ pub(crate) fn find_losses(
             Some(_) => Some(Loss::Inside(from)),
         }
     };
-    list.iter().enumerate().filter_map(judge).collect()
+    list.iter().filter_map(judge).collect()
 }
 
 /// All records below this offset were flushed.
@@ -145,10 +145,11 @@ mod tests {
             let found = Vec::from_iter(sizes.filter_map(|(base_offset, size_bytes)| {
                 Some(FoundSegment { base_offset, size_bytes: size_bytes?, is_indexed: true })
             }));
-            find_losses(&Vec::from_iter(middle.iter().map(entry)), &found, 0, Clean)
+            find_losses(&Vec::from_iter(middle.iter().map(entry)), &found, 10, Clean)
         };
         assert_eq!(losses(&[(20, 0)], None), [], "an emptied segment is gone");
         assert_eq!(losses(&[(20, 3), (20, 9)], Some(3)), [], "a copy over an earlier one");
+        assert_eq!(losses(&[(20, 3), (20, 9)], None), [Inside(10)], "and then a loss");
         assert_eq!(losses(&[(15, 3), (20, 9)], Some(3)), [Inside(10)], "a copy over a later one");
     }
 }

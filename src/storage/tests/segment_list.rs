@@ -181,6 +181,7 @@ fn a_lost_segment_is_patched_only_if_a_snapshot_after_it_has_the_producers() {
         if !has_snapshot {
             disk.files.remove_file(&segment(&disk, 14).with_extension("snapshot")).unwrap();
         }
+        drop(load_after_kill(&disk));
         let loaded = load_after_kill(&disk);
         let expected = (20, (!has_snapshot).then_some(7));
         assert_eq!((loaded.log.end_offset(), loaded.damaged_from), expected, "{recovery_point}");

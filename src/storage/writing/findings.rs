@@ -54,14 +54,14 @@ impl Log {
     /// Returns `from`, unless a repair can fill the hole while the log serves the rest. A repair changes no
     /// producer. So if `10..20` is gone and they were replayed from 0, a transaction whose marker is at 15 would stay open.
     fn take_up_hole(&self, from: Offset) -> Option<Offset> {
-        let file = &self.sealed[self.sealed.partition_point(|it| it.next_base_offset <= from)].file;
+        let segment = &self.sealed[self.sealed.partition_point(|it| it.next_base_offset <= from)];
         let reason = format!(
             "the segment with the offsets from {from} on is gone or too short; see docs/reference/files.md#gaps"
         );
         let error = DiskError::corrupt(&self.location.dir(), reason);
         // Without compaction, the gap shows just what is missing.
-        if self.is_never_compacted() && from < self.findings.replayed_from {
-            file.report_corruption(&error);
+        if self.is_never_compacted() && segment.next_base_offset <= self.findings.replayed_from {
+            segment.file.report_corruption(&error);
             return None;
         }
         tracing::error!(%error, "a log has lost records");

@@ -261,6 +261,8 @@ async fn a_consumer_beyond_a_cut_is_sent_back_before_the_source_has_new_records(
     assert_eq!(epoch_end(), Some((LeaderEpoch(1), Offset::MAX)));
     it.cut_at(2).await;
     assert_eq!(epoch_end(), Some((LeaderEpoch(1), 2)));
+    let fetched = it.node.replicas.reader.fetch(it.params(&[5])).await.partitions.remove(0);
+    assert!(fetched.result.is_err_and(|it| it.to_string().contains("is outside")));
 }
 
 #[tokio::test(start_paused = true)]
