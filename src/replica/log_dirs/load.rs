@@ -1,6 +1,6 @@
 //! Loads the logs of all directories at startup, before the metadata image is applied.
 
-use std::cell::LazyCell;
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -46,12 +46,7 @@ pub fn load_directories(
     let log_config = |name: &TopicPartition| {
         Arc::new(ArcSwap::from_pointee(initial_log_config(&config.topic_defaults, image, name)))
     };
-    let paths = Vec::from_iter(dirs.iter().map(|dir| dir.path().to_owned()));
-    let is_settled = LazyCell::new(|| config.unopened_dirs.is_empty() && has_no_moves(env, &paths));
-    let id_to_refetch = |name: &TopicPartition| {
-        let is_gone = *is_settled && has_no_log(env, &paths, name);
-        replicated_topic_id(image, config.broker_id, name).filter(|_| is_gone)
-    };
+    let id_to_refetch = refetched_ids(env, config, image, &dirs);
     for storage in dirs {
         let path = absolute_path(env, &storage);
         let params = LoadLogsParams {
@@ -77,9 +72,8 @@ pub fn load_directories(
         registrations.push(registration);
         vanished.extend(loaded.vanished);
         maybe_vanished.extend(loaded.maybe_vanished);
-        let dir_index = opened.len();
         let dir = ManagedLogDir::new(&env.files, storage, path, loaded.logs.len());
-        loaded.logs.into_iter().for_each(|log| add_unclaimed(&mut logs, log, dir_index));
+        loaded.logs.into_iter().for_each(|log| add_unclaimed(&mut logs, log, opened.len()));
         for log in loaded.deleted {
             dir.schedule_removal(env.clock.now(), DeletedFiles::Log(log));
         }
@@ -102,6 +96,23 @@ pub fn load_directories(
     let loaded =
         LoadedDirectories { dirs: opened, unopened_paths, had_clean_shutdown, flushed_topics };
     Ok((loaded, UnclaimedLogs::new(logs, vanished, changes)))
+}
+
+/// See [`LoadLogsParams::id_to_refetch`].
+fn refetched_ids<'a>(
+    env: &'a Env,
+    config: &'a ReplicasConfig,
+    image: &'a Image,
+    dirs: &[LogDir],
+) -> impl Fn(&TopicPartition) -> Option<TopicId> + use<'a> {
+    let paths = Vec::from_iter(dirs.iter().map(|dir| dir.path().to_owned()));
+    let is_settled = OnceCell::new();
+    move |name| {
+        let is_settled =
+            is_settled.get_or_init(|| config.unopened_dirs.is_empty() && has_no_moves(env, &paths));
+        let is_gone = *is_settled && has_no_log(env, &paths, name);
+        replicated_topic_id(image, config.broker_id, name).filter(|_| is_gone)
+    }
 }
 
 /// A log that was deleted on purpose is no longer assigned to this broker, and one that was moved is among `logs`.
