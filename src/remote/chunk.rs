@@ -99,7 +99,14 @@ impl ChunkDownload {
         while self.remaining_bytes > 0 {
             self.read_into(&mut Vec::new(), 1).await?;
         }
-        let footer: Footer = read_message(&self.key, self.body, self.footer, self.crc).await?;
+        let mut footer: Footer = read_message(&self.key, self.body, self.footer, self.crc).await?;
+        // A cut finds no record below the start. So a transaction from 23 on may be revoked as one from 27 on.
+        for revoked in self.late_aborts.iter().filter(|it| it.is_revoked) {
+            footer.aborted_txns.retain(|it| {
+                it.producer_id != revoked.producer_id
+                    || !(it.first_offset..it.marker_offset).contains(&revoked.first_offset)
+            });
+        }
         // A late abort replaces one whose marker an election has cut.
         let mut txns = [self.late_aborts, footer.aborted_txns].concat();
         txns.retain(|it| it.first_offset < self.end_offset);

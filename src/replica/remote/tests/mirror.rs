@@ -205,6 +205,25 @@ async fn a_transaction_whose_abort_is_cut_can_commit() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn so_can_one_whose_first_records_are_deleted() {
+    let it = TieredSetup::default().start().await;
+    for base_sequence in [0, 1] {
+        it.write_in_txn(7, base_sequence).await;
+        it.fill(9).await;
+    }
+    it.abort_txn(7).await;
+    it.fill(9).await;
+    it.settle().await;
+    it.node.partition(0).delete_records(10).unwrap();
+    it.settle().await;
+    let mut it = closed(it).await;
+    assert_eq!(it.cut_at(18).await, 18);
+    it.copy_batch(marker(7, true), 28).await;
+    it.copy("abcdefghi", 28).await;
+    assert_eq!(it.restart(|_| {}).await.aborted_producers_at(10).await, [0; 0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_gap_does_not_hide_the_cut_from_the_backup() {
     let mut it = closed(setup("delete").start().await).await;
     it.copy("abcde", 5).await;

@@ -47,8 +47,12 @@ fn shorten_segment(offset: Offset, kept_bytes: usize) -> impl FnOnce(&Files) {
 
 impl TieredNode {
     async fn begin_txn(&self, producer_id: i64) {
+        self.write_in_txn(producer_id, 0).await;
+    }
+
+    async fn write_in_txn(&self, producer_id: i64, base_sequence: i32) {
         let (id, epoch) = (ProducerId(producer_id), ProducerEpoch(0));
-        let producer = BatchProducer { id, epoch, base_sequence: 0, transactional: true };
+        let producer = BatchProducer { id, epoch, base_sequence, transactional: true };
         let mut builder = BatchBuilder::new(0).producer(producer);
         builder.push(NOW_MS, Some(b"t"), Some(&[0; 1000]), &[]);
         self.node.append(builder.build()).await;
